@@ -52,8 +52,14 @@ int produce_once(struct produce *p, const char *key) {
         if (!server_charge(q, q->body_size))
                 return http_fail(q, 503, "The gateway is at its memory limit (--max-memory).");
 
-        r = drmq_send_once_prioritized(
-                c, key, p->partitioner, p->messages, p->priorities, p->n_messages, &p->operation);
+        r = operation_send_once(c,
+                                &(struct id_options){ .request_key = key,
+                                                      .partitioner = p->partitioner,
+                                                      .needs_topic = p->needs_topic },
+                                p->messages,
+                                p->priorities,
+                                p->n_messages,
+                                &p->operation);
         if (r < 0)
                 return http_fail_errno(q, r, drmq_client_error(c));
         return drmq_operation_set_ready_callback(p->operation, on_sent, p);

@@ -140,6 +140,7 @@ static int start(struct http_request *q, bool is_ingest) {
                 return http_fail_errno(q, -ENOMEM, NULL);
         p->request = q;
         p->is_ingest = is_ingest;
+        p->needs_topic = !is_ingest && http_header(q, "Drmq-Needs-Topic");
         p->begin_usec = now_monotonic_usec();
         q->userdata = p;
         q->on_free = produce_free;

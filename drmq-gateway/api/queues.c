@@ -5,6 +5,9 @@
  * occupies no thread.
  */
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "api/send-id.h"
 #include "api/jobs/results.h"
 #include "api/sqs-messages.h"
@@ -304,6 +307,23 @@ static void put_details(struct writer *w, const drmq_message *m, struct run_text
         writer_put_json(w, run_text_format(id, text, sizeof(text)), id.n);
 }
 
+static void put_warning(struct writer *w, struct http_request *q) {
+        const uint64_t n = operation_n_missed(q->userdata);
+        const char *warning = executor_keep(q) ?: warning_of_limits(q);
+        char text[TOPIC_NAME_MAX + 200];
+
+        if (n > 0)
+                (void) snprintf(
+                        text,
+                        sizeof(text),
+                        "Group %s has missed %" PRIu64
+                        " %s that the topic deleted before the group joined. To prevent this, create the topic with its workers' group.",
+                        q->group,
+                        n,
+                        n == 1 ? "message" : "messages");
+        put_notice(w, ",\"warning\":", n > 0 ? text : warning);
+}
+
 static void on_received(void *userdata) {
         struct http_request *q = userdata;
         const int r = drmq_operation_wait(q->userdata);
@@ -380,20 +400,20 @@ static void on_received(void *userdata) {
                 writer_put_string(&w, ",\"limited\":true");
         if (i > 0 && with_details)
                 writer_put_string(&w, ",\"history\":true");
-        put_notice(&w, ",\"warning\":", executor_keep(q) ?: warning_of_limits(q));
+        put_warning(&w, q);
         writer_put_string(&w, "}\n");
         keep_until_sent(q, (size_t) i);
         q->gateway->n_consumed += (uint64_t) i;
         (void) http_reply_writer(q, 200, "application/json", &w);
 }
 
-/* Ends the wait if the group is paused. The operation has its own deadlines. */
+/* Ends the wait if the group is paused or has missed messages. The operation has its own deadlines. */
 static void on_pause_check(struct http_request *q, enum http_wakeup why) {
         if (why != HTTP_TIMED_OUT || q->gateway->is_stopping) {
                 on_receive_interrupted(q, why);
                 return;
         }
-        if (operation_why_paused(q->userdata))
+        if (operation_why_paused(q->userdata) || operation_n_missed(q->userdata) > 0)
                 operation_stop_waiting(q->userdata);
         if (http_watch(q, PAUSE_CHECK_USEC, on_pause_check) < 0)
                 drop_operation(q);

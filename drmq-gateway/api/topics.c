@@ -2,6 +2,8 @@
 
 /* The routes that create, describe and delete topics. */
 
+#include "api/queues.h"
+#include "base/text/parse.h"
 #include "cli/mirror-of.h"
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/api/replicas.h"
@@ -93,6 +95,7 @@ static int
 reply_with_topic(struct http_request *q, drmq_client *c, unsigned status, const char *warning) {
         const struct drmq_topic_info *t;
         const struct drmq_mirror *m = NULL;
+        char group[TOPIC_NAME_MAX + 1];
         json_auto_t *shards = NULL, *mirror = NULL;
         struct writer w;
         int r;
@@ -102,11 +105,17 @@ reply_with_topic(struct http_request *q, drmq_client *c, unsigned status, const 
                 return r;
         mirror = m ? json_pack("{ss ss}", "source", m->source, "state", m->state) : json_null();
         r = mirror ? describe(q, c, &shards, &t) : -ENOMEM;
+        if (r >= 0)
+                r = client_declared_group(c, q->topic, group, sizeof(group));
         if (r < 0)
                 return r;
 
         writer_init_memory(&w);
         put_summary(&w, t, shards);
+        if (group[0]) {
+                writer_put_string(&w, ",\"group\":");
+                writer_put_json(&w, group, strlen(group));
+        }
         if (warning) {
                 writer_put_string(&w, ",\"warning\":");
                 writer_put_json(&w, warning, strlen(warning));
@@ -153,13 +162,15 @@ static int get_partition(struct http_request *q, drmq_client *c) {
 static int create_topic(struct http_request *q, drmq_client *c) {
         struct drmq_topic_setting settings[TOPIC_SETTINGS];
         uint64_t n_partitions = 0, n_replicas = 0;
+        const char *group = NULL;
         bool is_rack_aware = false;
         int r, n_settings;
 
         if (http_json_settings(q,
                                topic_setting_defs,
                                TOPIC_SETTINGS,
-                               "num_partitions replication_factor rack_awareness") < 0 ||
+                               "num_partitions replication_factor rack_awareness group") < 0 ||
+            http_json_string(q, "group", &group) < 0 ||
             http_json_uint(q, "num_partitions", 1, PARTITIONS_MAX, &n_partitions) < 0 ||
             http_json_uint(q, "replication_factor", 1, INT32_MAX, &n_replicas) < 0 ||
             http_json_bool(q, "rack_awareness", &is_rack_aware) < 0)
@@ -167,21 +178,25 @@ static int create_topic(struct http_request *q, drmq_client *c) {
         n_settings = topic_settings_from_json(q, settings);
         if (n_settings < 0)
                 return n_settings;
+        if (group && !group_name_is_valid(group))
+                return http_fail(q, 400, "\"group\" is not a valid name: " GROUP_NAME_RULE ".");
         if (n_replicas > REPLICAS_MAX)
                 return http_fail(q, 422, "A replication_factor can be at most %u.", REPLICAS_MAX);
 
-        r = drmq_topics_create_replicated(c,
-                                          &(const char *){ q->topic },
-                                          1,
-                                          (uint32_t) n_partitions,
-                                          /* if_missing= */ false,
-                                          (uint32_t) n_replicas,
-                                          is_rack_aware,
-                                          settings,
-                                          (size_t) n_settings,
-                                          /* ret_results= */ NULL);
+        r = client_topics_create(
+                c,
+                &(const char *){ q->topic },
+                1,
+                (uint32_t) n_partitions,
+                /* if_missing= */ false,
+                (struct topic_options){ NULL, (uint32_t) n_replicas, is_rack_aware, group },
+                settings,
+                (size_t) n_settings,
+                /* ret_results= */ NULL);
         if (r < 0)
                 return r;
+        if (group)
+                (void) client_await_group(c, q->topic, group);
         /* The topic exists even if one of its shards cannot be asked right now. */
         r = reply_with_topic(q,
                              c,

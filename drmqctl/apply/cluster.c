@@ -149,6 +149,7 @@ static int read_topics(struct plan *p) {
                                    ->name;
         for (size_t i = 0; i < n; i++) {
                 struct item *topic = SECTION(p, KIND_TOPIC, names[i]);
+                char group[TOPIC_NAME_MAX + 1];
                 const char *origin = "";
                 const struct companion *c = companion_of(names[i], &origin, /* group= */ NULL);
                 const bool is_passing = c && !c->is_copied;
@@ -163,6 +164,8 @@ static int read_topics(struct plan *p) {
                            KEY_PARTITIONS,
                            .number = topics[i].topic->n_partitions,
                            .is_implied = !is_own);
+                if (queue_config_string(topics[i].text, DECLARED_GROUP, group, sizeof(group)))
+                        (void) ADD(p, topic, KEY_GROUP, .data = group);
                 for (unsigned k = 0; k < TOPIC_SETTINGS; k++)
                         add_number(p, topic, KEY_TOPIC_SETTING + k, topics[i].settings[k]);
                 topic->is_implied |= !is_own && bytes_are_zero(topics[i].settings,

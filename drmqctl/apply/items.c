@@ -41,6 +41,7 @@ static const struct key_def keys[] = {
         [KEY_REPLICAS] = { KIND_TOPIC, "replicas", VALUE_COUNT, 1, VIEW_REPLICAS_MAX, .is_kept = true,
                            .if_lowered = "deletes replicas", .not_for_dev = ONE_NODE },
         [KEY_RACK_AWARE] = { KIND_TOPIC, "rack-aware", VALUE_BOOL, .is_kept = true, .not_for_dev = ONE_NODE },
+        [KEY_GROUP] = { KIND_TOPIC, "group", VALUE_TEXT, .is_kept = true },
         [KEY_TOPIC] = { KIND_SCHEDULE, "topic", VALUE_TEXT },
         [KEY_CRON] = { KIND_SCHEDULE, "cron", VALUE_TEXT },
         [KEY_ZONE] = { KIND_SCHEDULE, "zone", VALUE_TEXT },

@@ -253,6 +253,8 @@ static int check_text(struct parser *p, const struct item *i) {
 
         if (i->key == KEY_CRON && !cron_parse(i->data, &(struct cron){}, error))
                 return reject(p, "In the cron expression, %s", error);
+        if (i->key == KEY_GROUP && !group_name_is_valid(i->data))
+                return reject(p, "'%.249s' is not a valid group name: " GROUP_NAME_RULE, i->data);
         if (i->key == KEY_TOPIC && !topic_name_is_valid(i->data))
                 return reject(p, "'%.249s' is not a valid topic name: " TOPIC_NAME_RULE, i->data);
         if (i->key == KEY_ZONE && !zone_name_is_valid(i->data))

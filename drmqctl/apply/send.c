@@ -5,6 +5,7 @@
 
 #include "api/changes.h"
 #include "api/groups/configured.h"
+#include "api/queues.h"
 #include "base/alloc.h"
 #include "base/text/job-result.h"
 #include "cli/connect.h"
@@ -81,12 +82,15 @@ static int send_topic(const struct plan *p, const struct change *c, size_t n) {
         /* The changes, and whether they need --yes, follow from the topic as it was read. */
         const uint64_t version = items_number(&p->present, KIND_TOPIC, t->name, KEY_SECTION);
         struct topic_settings s = {};
+        const char *group = NULL;
         uint32_t n_partitions = 0;
         int r;
 
         for (size_t k = 0; k < n; k++)
                 if (c[k].item->key == KEY_PARTITIONS)
                         n_partitions = (uint32_t) new_number(c + k);
+                else if (c[k].item->key == KEY_GROUP)
+                        group = DATA(p, t, KEY_GROUP);
                 else if (c[k].item->key >= KEY_TOPIC_SETTING)
                         s.items[s.n++] =
                                 (struct drmq_topic_setting){ c[k].item->key - KEY_TOPIC_SETTING,
@@ -94,18 +98,23 @@ static int send_topic(const struct plan *p, const struct change *c, size_t n) {
         if (t->key == KEY_SECTION && !c->wanted)
                 return client_topic_delete(client, t->name, version);
         if (t->key == KEY_SECTION)
-                return drmq_topics_create_replicated(client,
-                                                     &t->name,
-                                                     1,
-                                                     n_partitions,
-                                                     /* if_missing= */ false,
-                                                     (uint32_t) NUMBER(p, t, KEY_REPLICAS),
-                                                     NUMBER(p, t, KEY_RACK_AWARE),
-                                                     s.items,
-                                                     s.n,
-                                                     &r);
-        r = client_topic_alter(client, t->name, version, n_partitions, s.items, s.n);
-        if (r >= 0 && n_partitions > 0 && !p->is_trial)
+                r = client_topics_create(
+                        client,
+                        &t->name,
+                        1,
+                        n_partitions,
+                        /* if_missing= */ false,
+                        (struct topic_options){ .n_replicas = (uint32_t) NUMBER(p, t, KEY_REPLICAS),
+                                                .is_rack_aware = NUMBER(p, t, KEY_RACK_AWARE),
+                                                .group = group },
+                        s.items,
+                        s.n,
+                        /* ret_results= */ NULL);
+        else
+                r = client_topic_alter(client, t->name, version, n_partitions, group, s.items, s.n);
+        if (r >= 0 && group && !p->is_trial)
+                (void) client_await_group(client, t->name, group);
+        if (r >= 0 && t->key != KEY_SECTION && n_partitions > 0 && !p->is_trial)
                 warn_of_new_partitions(client, t->name);
         return r;
 }

@@ -371,6 +371,9 @@ static int status_show(char **args, size_t n_args, void *userdata) {
                 warn_of_unchecked(&s.problems);
         if (problem_list_count(&s.problems, PROBLEM_CONFIGS_DISAGREE) > 0)
                 warn_of_disputed_settings(v->client);
+        if (problem_list_count(&s.problems, PROBLEM_GROUP_UNSERVED) > 0 &&
+            s.problems.severity != SEVERITY_UNAVAILABLE)
+                problems_name_unserved(v->client);
         if (s.problems.severity == SEVERITY_UNAVAILABLE)
                 return EXIT_UNREACHABLE;
         return problem_list_is_healthy(&s.problems) ? EXIT_DONE : EXIT_FAILED;

@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "api/changes.h"
+#include "api/queues.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/job-result.h"
@@ -27,7 +29,7 @@
 #include "drmqctl/view.h"
 
 static bool arg_all, arg_if_not_exists, arg_is_rack_aware, arg_has_partition;
-static const char *arg_before, *arg_with;
+static const char *arg_before, *arg_group, *arg_with;
 static uint32_t arg_n_partitions, arg_n_replicas, arg_partition;
 static struct topic_settings arg_settings;
 static struct replica_change arg_change;
@@ -188,13 +190,14 @@ static int topics_describe(char **args, size_t n_args, void *userdata) {
                 { "Transaction", "transaction", OUTPUT_TEXT, "Open transaction" },
                 { "Mirror of", "mirror_source", OUTPUT_TEXT },
                 { "Mirror state", "mirror_state", OUTPUT_TEXT },
+                { "Group", "group", OUTPUT_TEXT, "Declared group" },
                 { "Partitions", "partitions", OUTPUT_LIST },
         };
         struct output_column all[ELEMENTSOF(columns) + TOPIC_SETTINGS_COLUMNS_MAX];
         _cleanup_(replica_sets_freep) struct replica_sets *sets = NULL;
         _cleanup_(output_freep) struct output *o = NULL, *partitions = NULL;
         const struct view *v = userdata;
-        char transaction[BLOCKING_TEXT_MAX] = "";
+        char transaction[BLOCKING_TEXT_MAX] = "", group[TOPIC_NAME_MAX + 1];
         const struct drmq_mirror *mirror = NULL;
         const struct drmq_topic_usage *u;
         struct drmq_topic_usage copy; /* without what it points to */
@@ -206,6 +209,8 @@ static int topics_describe(char **args, size_t n_args, void *userdata) {
 
         /* The replicas are read second, so that they include the shards of a topic that is new. */
         r = drmq_topic_describe(v->client, args[0], &(const struct drmq_topic_info *){ NULL });
+        if (r >= 0)
+                r = client_declared_group(v->client, args[0], group, sizeof(group));
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe %s", args[0]);
         r = replica_sets_new(v->client, &sets);
@@ -243,6 +248,7 @@ static int topics_describe(char **args, size_t n_args, void *userdata) {
                 return connect_error(v->client, r, "Cannot describe %s", args[0]);
         output_text(o, mirror ? mirror->source : NULL);
         output_text(o, mirror ? mirror->state : NULL);
+        output_text(o, group[0] ? group : NULL);
         output_list(o, TAKE_PTR(partitions));
         return show_usage(v, o, &copy, 1);
 }
@@ -293,7 +299,7 @@ static void cannot_create(const struct view *v, const char *name, int r) {
                 log_error("Cannot create %s: it exists already", name);
         else if (r == -EINVAL && topic_name_is_reserved(name))
                 log_error(TOPIC_NAME_RESERVED_ERROR);
-        else if (r == -EINVAL && arg_settings.n == 0)
+        else if (r == -EINVAL && arg_settings.n == 0 && !arg_group)
                 log_error(
                         "Cannot create %s: the node rejected the name or the number of partitions",
                         name);
@@ -327,6 +333,22 @@ static bool is_unanswered(const int *results, size_t n) {
         return true;
 }
 
+/* Returns false if the cluster does not respond. */
+static bool await_group(const struct view *v, const char *name) {
+        char group[TOPIC_NAME_MAX + 1];
+
+        if (arg_if_not_exists &&
+            client_declared_group(v->client, name, group, sizeof(group)) >= 0 &&
+            !streq(group, arg_group))
+                log_warning(
+                        "Topic %s exists already, and does not declare group %s. To declare it, run: drmqctl topics alter %s --group %s",
+                        name,
+                        arg_group,
+                        name,
+                        arg_group);
+        return client_await_group(v->client, name, arg_group);
+}
+
 /* Up to CREATE_MAX topics in one request. Return: 0, also where some failed: @t says; negative
  * errno, logged: none of it is known to be done. */
 static int create(const struct view *v, const char *const *names, size_t n, struct tally *t) {
@@ -336,27 +358,16 @@ static int create(const struct view *v, const char *const *names, size_t n, stru
 
         for (size_t i = 0; i < n; i++)
                 results[i] = 1; /* not asked for */
-        if (arg_with)
-                r = drmq_topics_create_configured(v->client,
-                                                  names,
-                                                  n,
-                                                  arg_n_partitions,
-                                                  /* if_missing= */ arg_if_not_exists,
-                                                  arg_with,
-                                                  arg_settings.items,
-                                                  arg_settings.n,
-                                                  results);
-        else
-                r = drmq_topics_create_replicated(v->client,
-                                                  names,
-                                                  n,
-                                                  arg_n_partitions,
-                                                  /* if_missing= */ arg_if_not_exists,
-                                                  arg_n_replicas,
-                                                  arg_is_rack_aware,
-                                                  arg_settings.items,
-                                                  arg_settings.n,
-                                                  results);
+        r = client_topics_create(
+                v->client,
+                names,
+                n,
+                arg_n_partitions,
+                /* if_missing= */ arg_if_not_exists,
+                (struct topic_options){ arg_with, arg_n_replicas, arg_is_rack_aware, arg_group },
+                arg_settings.items,
+                arg_settings.n,
+                results);
         if (r < 0 && is_unanswered(results, n)) {
                 for (size_t i = 0; i < n; i++)
                         tally_add(t, r);
@@ -372,6 +383,9 @@ static int create(const struct view *v, const char *const *names, size_t n, stru
                 if (results[i] < 0)
                         cannot_create(v, names[i], results[i]);
         }
+        for (size_t i = 0; arg_group && i < n; i++)
+                if (results[i] >= 0 && !await_group(v, names[i]))
+                        break;
         return 0;
 }
 
@@ -459,6 +473,8 @@ static bool settings_conflict(bool is_new) {
         const char *conflict = topic_settings_conflict(&arg_settings, is_new);
         const char *warning = topic_request_warning(arg_settings.items, arg_settings.n);
 
+        if (arg_group && !group_name_is_valid(arg_group))
+                conflict = "--group needs a valid name: " GROUP_NAME_RULE;
         if (conflict)
                 log_error("%s; see drmqctl --help", conflict);
         else if (warning)
@@ -549,10 +565,17 @@ static int alter_one(const struct view *v, const char *name) {
         r = arg_n_partitions > 0 ? drmq_topic_describe(v->client, name, &t) : 0;
         grows = arg_n_partitions > 0 && (r < 0 || t->n_partitions < arg_n_partitions);
         if (r != -ETIMEDOUT && r != -ENOTCONN)
-                r = drmq_topic_alter(
-                        v->client, name, arg_n_partitions, arg_settings.items, arg_settings.n);
+                r = client_topic_alter(v->client,
+                                       name,
+                                       /* version= */ 0,
+                                       arg_n_partitions,
+                                       arg_group,
+                                       arg_settings.items,
+                                       arg_settings.n);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot alter %s", name);
+        if (arg_group)
+                (void) client_await_group(v->client, name, arg_group);
         if (grows)
                 warn_of_new_partitions(v->client, name);
         return 0;
@@ -560,7 +583,7 @@ static int alter_one(const struct view *v, const char *name) {
 
 static int topics_alter(char **args, size_t n_args, void *userdata) {
         const char *const *names = (const char *const *) args;
-        const bool alters = arg_n_partitions > 0 || arg_settings.n > 0;
+        const bool alters = arg_n_partitions > 0 || arg_group || arg_settings.n > 0;
         const struct view *v = userdata;
         struct tally t = { 0 };
         unsigned flags;
@@ -694,6 +717,7 @@ static const struct verb_option create_options[] = {
           .u32 = &arg_n_partitions,
           .min = 1,
           .max = VIEW_PARTITIONS_MAX },
+        { "group", "GROUP", "keep the jobs for this group of workers", .text = &arg_group },
         { "if-not-exists", NULL, "allow a repeat", .flag = &arg_if_not_exists },
         { "with", "TOPIC", "use the same shards as TOPIC", .text = &arg_with },
         { "replicas",
@@ -728,6 +752,7 @@ static const struct verb_option alter_options[] = {
           NULL,
           "let replicas share a rack if necessary",
           .flag = &arg_change.is_not_rack_aware },
+        { "group", "GROUP", "keep the jobs for this group of workers", .text = &arg_group },
         { "wait", NULL, "wait until the replicas have changed", .flag = &arg_change.waits },
         OPTION_YES,
         {},

@@ -124,6 +124,7 @@ void broker_config_init(struct broker_config *c) {
                 .delayed_max = DELAYED_MAX_DEFAULT,
                 .transactions = TRANSACTION_LIMITS_DEFAULT,
                 .failed_max = FAILED_MAX_DEFAULT,
+                .join_grace_usec = JOIN_GRACE_USEC_DEFAULT,
                 .group_idle_usec = GROUP_IDLE_USEC_DEFAULT,
                 .tiering = { .object_bytes = TIERING_OBJECT_BYTES_DEFAULT,
                              .upload_usec = TIERING_UPLOAD_USEC_DEFAULT,
@@ -890,6 +891,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         b->default_partitions = (uint32_t) config->default_partitions;
         b->default_replicas = (unsigned) config->default_replicas;
         b->initial_rebalance_usec = config->initial_rebalance_usec;
+        b->join_grace_usec = config->join_grace_usec;
         b->group_idle_usec = config->group_idle_usec;
         b->group_expiry_usec = config->group_expiry_usec;
         b->connections_max = config->connections_max;

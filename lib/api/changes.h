@@ -11,11 +11,12 @@
 
 #include "drmq.h"
 
-/* Like drmq_topic_alter() and drmq_topic_delete(). @version is from struct queue_info. */
+/* Like drmq_topic_alter() and drmq_topic_delete(). @version is from struct queue_info. @group is one to declare, or NULL. */
 int client_topic_alter(drmq_client *c,
                        const char *name,
                        uint64_t version,
                        uint32_t n_partitions,
+                       const char *group,
                        const struct drmq_topic_setting *settings,
                        size_t n_settings);
 int client_topic_delete(drmq_client *c, const char *name, uint64_t version);

@@ -7,6 +7,7 @@
 
 #include "api/api.h"
 #include "api/changes.h"
+#include "api/queues.h"
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/text/format.h"
@@ -37,12 +38,6 @@ int client_check_topic_name(drmq_client *c, const char *name) {
 /* ---- Making and removing ---- */
 
 /* Where new topics go. All zero means the default. */
-struct placement {
-        const char *with;
-        uint32_t n_replicas;
-        bool is_rack_aware;
-};
-
 struct results {
         drmq_client *client;
         const char *const *names;
@@ -136,7 +131,7 @@ static int check_repeated(struct results *rs, uint32_t n_partitions) {
                 rs->client, ROSTER_SHARD_METADATA, FRAME_METADATA, &m, on_looked_up, &l);
 }
 
-static int create_some(struct results *rs, uint32_t n_partitions, struct placement where) {
+static int create_some(struct results *rs, uint32_t n_partitions, struct topic_options where) {
         _cleanup_(mem_freep) Drmq__Proto__NewTopic *topics = new (Drmq__Proto__NewTopic, rs->n);
         _cleanup_(mem_freep) Drmq__Proto__NewTopic **pointers =
                 new (Drmq__Proto__NewTopic *, rs->n);
@@ -170,7 +165,7 @@ static int create_some(struct results *rs, uint32_t n_partitions, struct placeme
 }
 
 /* An older node would ignore the replica count, so this checks the feature level first. */
-static int check_placement(drmq_client *c, struct placement where) {
+static int check_placement(drmq_client *c, struct topic_options where) {
         if (where.with)
                 return client_check_topic_name(c, where.with);
         if (where.n_replicas == 0 && !where.is_rack_aware)
@@ -182,15 +177,15 @@ static int check_placement(drmq_client *c, struct placement where) {
         return client_check_level(c, REPLICAS_FEATURE_LEVEL, "replicas per topic");
 }
 
-static int create_all(drmq_client *c,
-                      const char *const *names,
-                      size_t n,
-                      uint32_t n_partitions,
-                      bool if_missing,
-                      struct placement where,
-                      const struct drmq_topic_setting *settings,
-                      size_t n_settings,
-                      int *ret_results) {
+int client_topics_create(drmq_client *c,
+                         const char *const *names,
+                         size_t n,
+                         uint32_t n_partitions,
+                         bool if_missing,
+                         struct topic_options where,
+                         const struct drmq_topic_setting *settings,
+                         size_t n_settings,
+                         int *ret_results) {
         Drmq__Proto__TopicSetting **packed;
         int first = 0, r;
 
@@ -206,7 +201,7 @@ static int create_all(drmq_client *c,
         }
         r = check_placement(c, where);
         if (r >= 0)
-                r = client_pack_settings(c, settings, n_settings, &packed);
+                r = client_pack_settings(c, settings, &n_settings, where.group, &packed);
         if (r < 0)
                 return r;
 
@@ -242,9 +237,9 @@ _public_ int drmq_topics_create_configured(drmq_client *c,
                                            const struct drmq_topic_setting *settings,
                                            size_t n_settings,
                                            int *ret_results) {
-        const struct placement where = { .with = with };
+        const struct topic_options where = { .with = with };
 
-        return create_all(
+        return client_topics_create(
                 c, names, n, n_partitions, if_missing, where, settings, n_settings, ret_results);
 }
 
@@ -258,9 +253,10 @@ _public_ int drmq_topics_create_replicated(drmq_client *c,
                                            const struct drmq_topic_setting *settings,
                                            size_t n_settings,
                                            int *ret_results) {
-        const struct placement where = { .n_replicas = n_replicas, .is_rack_aware = is_rack_aware };
+        const struct topic_options where = { .n_replicas = n_replicas,
+                                             .is_rack_aware = is_rack_aware };
 
-        return create_all(
+        return client_topics_create(
                 c, names, n, n_partitions, if_missing, where, settings, n_settings, ret_results);
 }
 

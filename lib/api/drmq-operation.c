@@ -415,6 +415,19 @@ _public_ int drmq_send_with_id(drmq_client *c,
                           ret);
 }
 
+int operation_send_once(drmq_client *c,
+                        const struct id_options *options,
+                        const struct drmq_outgoing *messages,
+                        const uint8_t *priorities,
+                        size_t n,
+                        drmq_operation **ret) {
+        const struct once_config config = { .key = options->request_key,
+                                            .needs_topic = options->needs_topic };
+
+        return once_start(
+                c, config, /* chain= */ NULL, options->partitioner, messages, priorities, n, ret);
+}
+
 int client_check_replace(drmq_client *c) {
         if (c->roster && roster_feature_level(c->roster) >= ONCE_LEVEL_REPLACE)
                 return 0;
@@ -881,6 +894,10 @@ const char *operation_warning(const drmq_operation *op) {
 
 bool operation_is_cancelled(const drmq_operation *op, size_t i) {
         return op->receipts && receipts_is_cancelled(op->receipts, i);
+}
+
+uint64_t operation_n_missed(const drmq_operation *op) {
+        return leaser_n_missed(op->leaser);
 }
 
 const char *operation_why_paused(const drmq_operation *op) {

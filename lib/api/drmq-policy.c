@@ -10,6 +10,7 @@
 #include "api/queues.h"
 #include "api/topics.h"
 #include "base/alloc.h"
+#include "base/queue-config.h"
 
 /* FEATURE_LEVEL_POLICIES of the broker. An older node would ignore the settings without an error. */
 #define FEATURE_LEVEL_NEEDED 6u
@@ -68,8 +69,10 @@ static int check_level(drmq_client *c) {
 
 int client_pack_settings(drmq_client *c,
                          const struct drmq_topic_setting *settings,
-                         size_t n,
+                         size_t *n_settings,
+                         const char *group,
                          Drmq__Proto__TopicSetting ***ret) {
+        const size_t n = *n_settings;
         Drmq__Proto__TopicSetting *rows = client_keep(c, (n + 1) * sizeof(*rows));
         Drmq__Proto__TopicSetting **pointers = client_keep(c, (n + 1) * sizeof(void *));
 
@@ -83,13 +86,23 @@ int client_pack_settings(drmq_client *c,
                 pointers[i] = rows + i;
         }
         *ret = pointers;
-        return n > 0 ? check_level(c) : 0;
+        if (!group)
+                return n > 0 ? check_level(c) : 0;
+
+        drmq__proto__topic_setting__init(rows + n);
+        rows[n].config = client_keep(c, sizeof(DECLARED_GROUP "=") + strlen(group));
+        if (!rows[n].config)
+                return client_no_memory(c);
+        (void) stpcpy(stpcpy(rows[n].config, DECLARED_GROUP "="), group);
+        pointers[(*n_settings)++] = rows + n;
+        return client_check_level(c, FEATURE_LEVEL_DECLARED_GROUPS, "declared groups");
 }
 
 int client_topic_alter(drmq_client *c,
                        const char *name,
                        uint64_t version,
                        uint32_t n_partitions,
+                       const char *group,
                        const struct drmq_topic_setting *settings,
                        size_t n_settings) {
         Drmq__Proto__TopicAlterRequest m = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
@@ -101,7 +114,7 @@ int client_topic_alter(drmq_client *c,
         client_forget(c);
         r = client_check_topic_name(c, name);
         if (r >= 0)
-                r = client_pack_settings(c, settings, n_settings, &m.setting);
+                r = client_pack_settings(c, settings, &n_settings, group, &m.setting);
         if (r < 0)
                 return r;
 
@@ -122,7 +135,8 @@ _public_ int drmq_topic_alter(drmq_client *c,
                               uint32_t n_partitions,
                               const struct drmq_topic_setting *settings,
                               size_t n_settings) {
-        return client_topic_alter(c, name, /* version= */ 0, n_partitions, settings, n_settings);
+        return client_topic_alter(
+                c, name, /* version= */ 0, n_partitions, /* group= */ NULL, settings, n_settings);
 }
 
 /* ---- Usage ---- */

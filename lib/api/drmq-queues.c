@@ -114,8 +114,15 @@ int client_queue_count(drmq_client *c, const struct queue_info *q, struct queue_
         return r;
 }
 
-/* A shard that does not respond in time follows by itself later. */
-static void await_shards(drmq_client *c, const char *name) {
+int client_declared_group(drmq_client *c, const char *name, char *dest, size_t size) {
+        struct topics ts;
+        const int r = client_ask_queues(c, name, &ts);
+
+        (void) queue_config_string(r < 0 ? NULL : ts.configs[0].text, DECLARED_GROUP, dest, size);
+        return r;
+}
+
+bool client_await_group(drmq_client *c, const char *name, const char *group) {
         Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
         const usec_t timeout_usec = c->timeout_usec;
         struct drmq_topic_info *t;
@@ -123,7 +130,7 @@ static void await_shards(drmq_client *c, const char *name) {
 
         c->timeout_usec = MIN(timeout_usec, FOLLOW_USEC);
         r = client_find_topic(c, name, &t);
-        m.group = (char *) QUEUE_GROUP;
+        m.group = (char *) group;
         m.queue = (char *) name;
         while (r >= 0 && (m.shard = next_shard(t, m.shard)) != UINT64_MAX)
                 r = client_call_to(c,
@@ -133,6 +140,7 @@ static void await_shards(drmq_client *c, const char *name) {
                                    /* on_answer= */ NULL,
                                    NULL);
         c->timeout_usec = timeout_usec;
+        return r >= 0;
 }
 
 static int pack_change(drmq_client *c,
@@ -199,7 +207,7 @@ int client_queue_create(drmq_client *c,
         m.call = client_new_call(c);
         r = client_call(c, FRAME_TOPIC_CREATE, &m, on_created, c);
         if (r >= 0)
-                await_shards(c, name);
+                (void) client_await_group(c, name, QUEUE_GROUP);
         return r;
 }
 
@@ -220,6 +228,6 @@ int client_queue_alter(drmq_client *c, const char *name, const struct queue_chan
                         /* on_answer= */ NULL,
                         NULL);
         if (r >= 0)
-                await_shards(c, name);
+                (void) client_await_group(c, name, QUEUE_GROUP);
         return r;
 }

@@ -50,3 +50,30 @@ int client_queue_create(drmq_client *c,
                         const char *with,
                         const struct queue_change *change);
 int client_queue_alter(drmq_client *c, const char *name, const struct queue_change *change);
+
+/* ---- Declared groups (state/groups/settings/reserved.h) ---- */
+
+struct topic_options {
+        const char *with;
+        uint32_t n_replicas;
+        bool is_rack_aware;
+        const char *group; /* the one to declare, or NULL */
+};
+
+/* The general form of drmq_topics_create_configured() and drmq_topics_create_replicated(). */
+int client_topics_create(drmq_client *c,
+                         const char *const *names,
+                         size_t n,
+                         uint32_t n_partitions,
+                         bool if_missing,
+                         struct topic_options where,
+                         const struct drmq_topic_setting *settings,
+                         size_t n_settings,
+                         int *ret_results);
+/* Waits until the topic's shards have its group. A shard that does not respond in time follows by itself later, and the
+ * result is then false. */
+bool client_await_group(drmq_client *c, const char *name, const char *group);
+/* Copies the name of the topic's declared group, or an empty string. It leaves earlier results valid. */
+int client_declared_group(drmq_client *c, const char *name, char *dest, size_t size);
+/* Like drmq_member_next_skip(). It also reports whether the messages were deleted before the group joined. */
+int member_next_skip(drmq_member *m, struct drmq_skip *ret, bool *ret_is_missed);

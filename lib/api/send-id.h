@@ -32,6 +32,13 @@ int operation_send_with_id(drmq_client *c,
                            drmq_operation **ret);
 /* After success: whether the job has replaced an unfinished job of another task. */
 bool operation_replaced_other_task(const drmq_operation *op);
+/* Like drmq_send_once_prioritized(). It uses the options request_key, partitioner and needs_topic. */
+int operation_send_once(drmq_client *c,
+                        const struct id_options *options,
+                        const struct drmq_outgoing *messages,
+                        const uint8_t *priorities,
+                        size_t n,
+                        drmq_operation **ret);
 /* Fails if the cluster cannot replace jobs yet. It may block. */
 int client_check_replace(drmq_client *c);
 /* Whether drmq_operation_wait() would return -EINPROGRESS. It is cheaper, because it sets no error message. */

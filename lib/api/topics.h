@@ -44,8 +44,10 @@ int client_topic_offsets(drmq_client *c,
                          struct drmq_offset_info **ret);
 /* Returns -EOPNOTSUPP if the cluster is below feature level @needed. @features: a plural for the message. */
 int client_check_level(drmq_client *c, uint32_t needed, const char *features);
-/* Converts settings for a request. If there are any, it also checks that the cluster supports them. */
+/* Converts settings for a request. If there are any, it also checks that the cluster supports them. If @group
+ * is not NULL, it adds a setting that declares it. */
 int client_pack_settings(drmq_client *c,
                          const struct drmq_topic_setting *settings,
-                         size_t n,
+                         size_t *n_settings,
+                         const char *group,
                          Drmq__Proto__TopicSetting ***ret);

@@ -106,6 +106,8 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Raise limits.dedup_ids, or lower limits.dedup_age to the time that retries need." },
         [PROBLEM_IDLE_GROUPS] = { "idle-groups", SEVERITY_NOTICE, 0,
                 "Let the cluster delete unused groups, for example with \"drmqctl config set groups.expire_after 30d\"." },
+        [PROBLEM_GROUP_UNSERVED] = { "group-unserved", SEVERITY_NOTICE, 0,
+                "The journal and \"drmqctl status\" name the group. Start its workers, or remove it with \"drmqctl groups delete GROUP TOPIC\"." },
         [PROBLEM_MIRRORS_FAILING] = { "mirrors-failing", SEVERITY_DEGRADED, 0,
                 "Run \"drmqctl mirrors list\" for the cause." },
         [PROBLEM_COLD_FAILING] = { "cold-failing", SEVERITY_DEGRADED, 0,

@@ -25,6 +25,10 @@
 
 #define QUEUE_VISIBILITY_DEFAULT 30u
 
+/* Any topic can have this line, which declares the group of its workers (state/groups/settings/reserved.h). */
+#define DECLARED_GROUP "drmq.group"
+#define FEATURE_LEVEL_DECLARED_GROUPS 13u
+
 /* These numbers are stored. */
 enum queue_state {
         QUEUE_UNMARKED = 0, /* a topic that has no attributes */

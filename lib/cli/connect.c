@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "api/queues.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
@@ -351,9 +352,12 @@ bool connect_explain_pause(drmq_member *m, const char *group, char ret[static PA
 bool connect_explain_skip(drmq_member *m, const char *group, char ret[static PAUSE_TEXT_MAX]) {
         char why[PAUSE_TEXT_MAX / 2 + 128] = "removed by retention";
         struct drmq_skip skip;
+        bool is_missed;
 
-        if (drmq_member_next_skip(m, &skip) <= 0)
+        if (member_next_skip(m, &skip, &is_missed) <= 0)
                 return false;
+        if (is_missed)
+                (void) snprintf(why, sizeof(why), "deleted before the group joined");
         if (skip.reason == DRMQ_SKIP_UNDECODABLE)
                 (void) snprintf(
                         why,

@@ -59,6 +59,7 @@ struct leaser {
         struct haul haul, spare; /* the second has what came after the result */
         struct list cleanups;
         struct list late; /* in roster_late_leasers() */
+        uint64_t n_missed;
 
         usec_t wait_end_usec;
         usec_t gather_end_usec;  /* 0: no messages have come */
@@ -193,6 +194,7 @@ static bool leg_take_partitions(struct leg *g, const Drmq__Proto__GroupFetchResp
         for (size_t i = 0; i < m->n_partition; i++) {
                 const Drmq__Proto__GroupFetchPartition *p = m->partition[i];
 
+                g->leaser->n_missed += p->n_removed;
                 if (p->why_paused[0] && !g->why_paused)
                         g->why_paused = mem_strdup(p->why_paused);
                 if (!p->error || p->error->code == DRMQ_ERROR_NONE)
@@ -727,6 +729,10 @@ uint32_t leaser_attempt(const struct leaser *v, size_t i, bool *ret_has_crashed)
 
 bool leaser_awaits_start(const struct leaser *v, size_t i) {
         return v->fallback ? receiver_awaits_start(v->fallback, i) : item_at(v, i)->awaits_start;
+}
+
+uint64_t leaser_n_missed(const struct leaser *v) {
+        return v->n_missed;
 }
 
 const char *leaser_why_paused(const struct leaser *v) {

@@ -45,3 +45,5 @@ const struct receipt *leaser_receipt(const struct leaser *v, size_t i);
 uint32_t leaser_attempt(const struct leaser *v, size_t i, bool *ret_has_crashed);
 bool leaser_awaits_start(const struct leaser *v, size_t i);
 const char *leaser_why_paused(const struct leaser *v);
+/* The messages that were deleted before the group joined. Only one receive is told of them. */
+uint64_t leaser_n_missed(const struct leaser *v);

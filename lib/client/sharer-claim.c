@@ -232,7 +232,7 @@ static uint64_t claim_first_offset(const struct claim *c, Drmq__Proto__OffsetAns
         case CONSUMER_FROM_TIME:
                 return MIN(MAX(a[2]->offset, begin), end);
         default:
-                return begin;
+                return 0; /* a new group then learns of the messages that were deleted before it */
         }
 }
 

@@ -293,7 +293,7 @@ static uint32_t fetch_take_answer(struct sharer_fetch *f, const struct frame *an
                 sh->is_named = is_complete;
                 if (p->n_removed > 0)
                         share_on_skip(sh,
-                                      SHARER_SKIP_REMOVED,
+                                      p->is_missed ? SHARER_SKIP_MISSED : SHARER_SKIP_REMOVED,
                                       p->n_removed,
                                       p->first_removed_offset,
                                       p->last_removed_offset);

@@ -94,6 +94,7 @@ struct sharer_run {
 enum sharer_skip_reason {
         SHARER_SKIP_REMOVED,     /* by retention */
         SHARER_SKIP_UNDECODABLE, /* their batch was rejected, and becomes a dead letter */
+        SHARER_SKIP_MISSED,      /* deleted before the group joined */
         _SHARER_SKIP_REASON_MAX,
 };
 

@@ -31,6 +31,7 @@
 #include "state/groups/jobs/job-id-texts.h"
 #include "state/groups/jobs/jobs-moved.h"
 #include "state/groups/positions/starts.h"
+#include "state/groups/settings/reserved.h"
 #include "state/groups/timer-clock.h"
 #include "state/state.h"
 #include "state/topics/producers.h"
@@ -1270,7 +1271,7 @@ static int salvage_groups(struct writer_log *l, const struct state *messages, bo
                 r = salvage_cancelled(l, messages, /* are_late= */ false);
 
         MAP_FOREACH(&messages->groups.by_id, n)
-                if (r >= 0)
+                if (r >= 0 && !group_is_placeholder(CONTAINER_OF(n, struct group, by_id)))
                         r = (is_exact ? copy_group
                                       : salvage_group)(l, CONTAINER_OF(n, struct group, by_id));
         if (r >= 0)

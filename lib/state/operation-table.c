@@ -377,6 +377,8 @@ static const struct operation_type group_rows[] = {
                 .text = "earlier jobs keep their ids, and the oldest are forgotten first" },
         [GROUP_OP_QUEUE] = { FEATURE_LEVEL_QUEUES, queue_apply_rules, { ULEB(partition_id) }, .has_result = true,
                 .text = "rules of the SQS queue on partition {partition_id}: ", .describe = text_of_queue },
+        [GROUP_OP_RESERVE] = { FEATURE_LEVEL_DECLARED_GROUPS, reservation_apply, { NAME(group), ULEB(partition_id), U8(kind) },
+                .text = "{kind|release|reserve} {group} at {partition}", .has_result = true },
         [GROUP_OP_MIRROR] = { FEATURE_LEVEL_MIRRORS, apply_mirrored, .describe = text_of_mirrored },
         [GROUP_OP_START] = { FEATURE_LEVEL_STARTS, start_apply, { NAME(group), ULEB(partition_id), ULEB(offset), U8(flag) },
                 .text = "{group} starts at {partition} {offset}", .has_result = true },

@@ -12,6 +12,7 @@
 #include "state/groups/leases/snoozes.h"
 #include "state/groups/leases/stalls.h"
 #include "state/groups/positions/starts.h"
+#include "state/groups/settings/reserved.h"
 #include "state/state.h"
 #include "state/groups/timer-clock.h"
 #include "state/topics/topic-configs.h"
@@ -99,6 +100,7 @@ static const struct section sections[] = {
         { 128, job_id_texts_are_used, job_id_texts_encode, job_id_texts_decode },
         { 140, cold_flushes_are_used, cold_flushes_encode, cold_flushes_decode },
         { 153, expiring_is_used, expiring_encode, expiring_decode },
+        { 171, reservations_are_used, reservations_encode, reservations_decode },
         { 181, final_cancels_are_used, final_cancels_encode, final_cancels_decode },
         { 0 },
 };

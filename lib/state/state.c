@@ -23,6 +23,7 @@
 #include "state/groups/positions/position-metadata.h"
 #include "state/cluster/balancing.h"
 #include "state/groups/positions/starts.h"
+#include "state/groups/settings/reserved.h"
 #include "state/topics/producers.h"
 #include "state/observer.h"
 #include "state/operation.h"
@@ -437,6 +438,7 @@ int state_set_position(struct state *s, const char *group, uint64_t partition_id
                 return 0;
         }
 
+        reservation_cancel(s, group, partition_id);
         p = new0(struct position, 1);
         if (!p)
                 return -ENOMEM;
@@ -550,7 +552,7 @@ static bool batch_is_placed(const struct entry_slice *slice) {
 
 int state_apply_position(struct state *s, struct operation *op) {
         transactions_on_position(s, op->group, op->partition_id);
-        return groups_find(&s->groups, op->partition_id, op->group)
+        return groups_have_joined(&s->groups, op->partition_id, op->group)
                        ? 0
                        : state_set_position(s, op->group, op->partition_id, op->offset);
 }
@@ -566,7 +568,7 @@ int state_apply_pending_position(struct state *s, const uint8_t *operations, siz
                 return r;
         if (!op.group[0])
                 return -EBADMSG;
-        if (groups_find(&s->groups, op.partition_id, op.group))
+        if (groups_have_joined(&s->groups, op.partition_id, op.group))
                 return 0;
 
         r = state_set_position(s, op.group, op.partition_id, op.offset);

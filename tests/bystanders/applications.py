@@ -66,6 +66,16 @@ def group_pipe(app):
 
 
 @bystander(line=spread)
+def declared_group(app):
+    """The workers start only after another group has finished the first job."""
+    topic = app.topic()
+    app.cluster.ctl("topics", "alter", topic, "--cleanup", "acked", "--group", app.group)
+    send(app, topic)
+    app.start("sh", "-c", f"drmq-recv {topic} -g {app.group}-audit -n 1 >/dev/null && "
+              f"exec drmq-recv {topic} -g {app.group} -f '%v %d\\n'")
+
+
+@bystander(line=spread)
 def single_sign_on(app):
     """Its rights come from a group of the second issuer."""
     topic, token = app.topic(), app.directory / "token"

@@ -130,6 +130,22 @@ overwrite() {
         wait_until grep -q 'Deleting idle groups such as abandoned' "$cluster/1/log"
 }
 
+@test "groups that hold jobs and that nobody serves are named in a notice" {
+        cluster_start 1
+        drmqctl topics create jobs --cleanup acked --group forgotten
+        drmq-send jobs a b
+        drmq-recv jobs -g finished -e
+        drmq-recv jobs --single -g stopped -n 1
+        drmqctl config set groups.join_grace 1s
+        everywhere group-unserved 'shard 1 keeps jobs for a group that nobody serves'
+        [ "$(drmqctl status 2>&1 | grep -o 'Group .* holds jobs of jobs')" = 'Group forgotten holds jobs of jobs' ]
+        wait_until grep -q 'Group stopped holds messages of jobs/0' "$cluster/1/log"
+        [ "$(grep -c 'nobody serves it' "$cluster/1/log")" = 2 ]
+        drmqctl groups delete stopped --yes
+        drmq-recv jobs -g forgotten -e
+        wait_until eval 'drmqctl status --json | jq -e ".problems == []"'
+}
+
 @test "limits are reported until they are raised" {
         cluster_start 1
         drmqctl status --json | jq -e '.problems == [] and .replication_ok'

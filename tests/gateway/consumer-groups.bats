@@ -6,6 +6,7 @@
 # shellcheck disable=SC2317 # wait_until calls the functions that tests define
 
 load gateway
+export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 
 setup_file() { cluster_setup && export cluster && cluster_start 3 && start_gateway_as other && start_gateway; }
 teardown_file() {

@@ -5,6 +5,7 @@
 
 load gateway
 load ../lib/access
+export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 
 setup_file() { start_drmqd && drmqctl shards add && start_gateway; }
 teardown_file() { stop_gateway && stop_drmqd; }

@@ -5,6 +5,7 @@
 
 load gateway
 load ../lib/access
+export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 
 patience=60
 

@@ -7,6 +7,7 @@
 
 load ../lib/drmq
 load kafka
+export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 topic=t$BATS_TEST_NUMBER
 export patience=60
 

@@ -224,6 +224,13 @@ def group_starts(t: str) -> Probe:
 
 
 @kind
+def declared_groups(t: str) -> Probe:
+    t += "-acked"
+    sh(f"drmqctl topics create {t} --cleanup acked --group {t}")
+    return fields(f"topics describe {t}", "group", t)
+
+
+@kind
 def group_settings(t: str) -> Probe:
     sh(f"drmqctl groups alter {t} --tries 9 --per-key 1 --concurrency 7")
     sh(f"seq 200 | drmq-send {t} -k key; drmq-recv {t} -g {t} -n 1")  # long enough to be parked

@@ -5,6 +5,7 @@
 
 load ../lib/drmq
 load kafka
+export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 
 setup_file() { start_kafka_node; }
 teardown_file() { stop_drmqd; }

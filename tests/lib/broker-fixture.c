@@ -72,6 +72,7 @@ void broker_fixture_init(struct broker_fixture *f, uint64_t seed) {
         ASSERT_OK(sim_disk_new(seed + 1, &f->disk));
         sim_world_net(f->world)->config.break_per_million = 0;
         broker_config_init(&f->config);
+        f->config.join_grace_usec = 0; /* the tests expect that finished jobs are deleted at once */
         f->config.data_dir = BROKER_FIXTURE_DIR;
         f->config.segment_bytes = SEGMENT_BYTES_MIN;
         f->config.tracer = &f->tracer;

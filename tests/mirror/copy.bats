@@ -6,6 +6,7 @@
 load ../lib/drmq
 load ../lib/mirror
 load ../lib/transactions
+export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 
 setup_file() { start_sides; }
 teardown_file() {

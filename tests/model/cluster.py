@@ -60,7 +60,8 @@ class Cluster:
             return [self.bin / "drmq-gateway", "--listen", self.gateway, "--timeout", "60s"]
         peers = ",".join(f"{node}:{address}" for node, address in self.addresses.items() if node != name)
         # No test cuts the power, and a busy machine must not cause elections.
-        settings = "log.sync=never", "log.segment_size=4M", "log.reserve=16M", "cluster.election_timeout=2s"
+        settings = ["log.sync=never", "log.segment_size=4M", "log.reserve=16M", "cluster.election_timeout=2s"]
+        settings += ["groups.join_grace=off"]  # an example would end before its first job was deleted
         return [self.bin / "drmqd", "--node", f"model-{os.getpid()}-{name}", "--node-id", name, "--peers", peers,
                 "--data-dir", self.directory / name, "--listen", self.addresses[name],
                 "--listen", f"unix:{self.directory}/{name}.socket", *(f"--set={setting}" for setting in settings)]

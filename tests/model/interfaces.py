@@ -234,7 +234,8 @@ class Http(Interface):
         self.call(user, "POST", f"/topics/{queue}/purge", {})
 
     def create(self, user: str, queue: Queue, cleanup: str) -> None:
-        self.call(user, "POST", f"/topics/{queue}", {"num_partitions": queue.partitions, "cleanup": cleanup})
+        group = {"group": queue.group} if queue.is_declared else {}
+        self.call(user, "POST", f"/topics/{queue}", {"num_partitions": queue.partitions, "cleanup": cleanup} | group)
 
     def delete(self, user: str, queue: Queue) -> None:
         self.call(user, "DELETE", f"/topics/{queue}")
@@ -415,7 +416,8 @@ class Tools(Interface):
         self.call(user, "drmqctl", "topics", "purge", queue, "--yes")
 
     def create(self, user: str, queue: Queue, cleanup: str) -> None:
-        self.call(user, "drmqctl", "topics", "create", queue, "--partitions", queue.partitions, "--cleanup", cleanup)
+        self.call(user, "drmqctl", "topics", "create", queue, "--partitions", queue.partitions, "--cleanup", cleanup,
+                  *["--group", queue.group] * queue.is_declared)
 
     def delete(self, user: str, queue: Queue) -> None:
         self.call(user, "drmqctl", "topics", "delete", queue, "--yes")

@@ -199,15 +199,16 @@ class Machine(RuleBasedStateMachine):
     @step(declare=initialize, group=st.sampled_from(["workers", "workers", "workers", "sqs"]), per_key=st.booleans(),
           partitions=st.sampled_from([1, 1, 2, 3]), cleanup=st.sampled_from(["acked", "delete"]),
           creator=st.sampled_from(["http", "tools"]), audits=seldom, jobs=st.lists(options, min_size=3, max_size=6),
-          fair=st.sampled_from([False, False, True]), shares_ids=seldom)
+          fair=st.sampled_from([False, False, True]), shares_ids=seldom, declares=st.booleans())
     def begin(self, group: str, per_key: bool, partitions: int, cleanup: str, creator: str, audits: bool,
-              jobs: list[Any], fair: bool, shares_ids: bool) -> None:
+              jobs: list[Any], fair: bool, shares_ids: bool, declares: bool) -> None:
         """With `audits`, a second group reads the queues at the end."""
         self.audits = audits and group != "sqs"
+        self.declares = declares and group != "sqs"
         self.cleanup, self.creator = cleanup, "sqs" if group == "sqs" else creator
         tries, per_key, partitions = (None, per_key, 1) if group == "sqs" else (2, per_key, partitions)
         fair &= group != "sqs"
-        self.history.append(f"group {group}: {tries=}, {per_key=}, {fair=}, {partitions=}, {audits=}")
+        self.history.append(f"group {group}: {tries=}, {per_key=}, {fair=}, {partitions=}, {audits=}, {declares=}")
         self.http.call(ADMIN, "PATCH", f"/consumer-groups/{group}/settings", {"lease_ms": HOUR_MS} | ({
             "max_attempts": tries, "backoff_min_ms": HOUR_MS, "breaker": False, "per_key": 1 if per_key else None,
             "fair": fair or None,
@@ -220,12 +221,16 @@ class Machine(RuleBasedStateMachine):
             self.send_job("http", self.queues[0], self.new_job("http", one))
 
     def create(self, queue: Queue) -> None:
+        queue.is_declared = self.declares
         self.do(self.creator, "create", ADMIN, queue, self.cleanup)
         if queue.shares_ids:
             self.history.append(f"({queue} shares its ids)")
             self.http.call(ADMIN, "PATCH", f"/topics/{queue}/settings", {"dedup_scope": "topic"})
             self.cluster.await_metadata()
-        require(not self.http.take(ADMIN, queue, False), f"The new queue {queue} has a job")  # this creates the group
+        if queue.is_declared:
+            waiting.until(lambda: self.join(queue), LIMIT)
+        else:  # this creates the group
+            require(not self.http.take(ADMIN, queue, False), f"The new queue {queue} has a job")
         if self.audits:
             self.audit(queue)
 
@@ -897,8 +902,9 @@ class Machine(RuleBasedStateMachine):
             waiting.until(lambda: self.join(self.queues[q]), LIMIT)
 
     def join(self, queue: Queue) -> bool:
-        """A group lists the jobs of a partition only after a worker has joined it."""
-        self.take_job("tools", queue)
+        """Unless it is declared, a group lists the jobs of a partition only after a worker has joined it."""
+        if not queue.is_declared:
+            self.take_job("tools", queue)
         rows = self.http.call(ADMIN, "GET", f"/consumer-groups/{queue.group}")["partitions"]
         return sum(row["topic"] == queue.name for row in rows) == queue.partitions
 

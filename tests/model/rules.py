@@ -157,6 +157,7 @@ class Queue:
     runs: list[Run] = field(default_factory=list)
     deaths: list[Job] = field(default_factory=list)
     last_follow_ups: dict[tuple["Queue", int, str | None], Job] = field(default_factory=dict)
+    is_declared: bool = False  # its group has every partition without a worker
 
     def __repr__(self) -> str:
         return self.name

@@ -130,6 +130,7 @@ static void set_up_servers(struct run *run, uint64_t seed) {
         struct broker_config c;
 
         broker_config_init(&c);
+        c.join_grace_usec = 0; /* the tests expect that finished jobs are deleted at once */
         c.auto_create = true;
         c.default_partitions = PICK(r, 1, 1, 2, 4);
         c.segment_bytes = PICK(r, 1 << 20, 1 << 20, 2 << 20);

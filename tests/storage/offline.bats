@@ -5,6 +5,7 @@
 
 load ../lib/drmq
 load ../lib/cluster
+export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 
 small=(--set log.segment_size=1M --set log.checkpoint_size=1M)
 topics=(kept wide cut jobs)

@@ -7,6 +7,7 @@
 
 load ../lib/drmq
 load ../lib/cluster
+export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 topic=t$BATS_TEST_NUMBER
 # shellcheck disable=SC2034 # read by wait_until
 patience=30

@@ -72,7 +72,7 @@ fill_features() {
         drmq-send prices -K : gone:1 first:1 hot:1 hot:2
         drmq-send prices -k gone --tombstone
         seq 200 | drmq-send acked
-        drmq-recv acked -g finishers -n 150 >/dev/null
+        drmq-recv acked -g workers -n 150 >/dev/null
         seq 0 99 | drmq-send cut
         drmq-recv cut -g inorder --ordered -n 70 >/dev/null
         drmqctl topics purge cut --before 40 --yes >/dev/null

@@ -154,6 +154,7 @@ export class App {
     for (const { queue, policy } of this.#tasks.values()) attempts.set(queue, Math.max(attempts.get(queue) ?? ATTEMPTS, policy.attempts ?? 0));
     const fewest = (queue: string) => Math.min(...[...this.#tasks.values()].filter((task) => task.queue === queue).map((task) => task.policy.attempts ?? ATTEMPTS));
     for (const name of this.#limits.keys()) if (!attempts.has(name)) process.emitWarning(`This worker ignores the limits of queue ${name}, because no task uses that queue`);
+    for (const name of attempts.keys()) this.#client.served.add(name);
     const manifest: Manifest = {
       address: this.#client.connection.address,
       hasOutbox: !!this.#outbox,

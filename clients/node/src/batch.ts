@@ -54,6 +54,7 @@ export async function postBatch<T>(client: Client, call: Omit<Call, "method">): 
 export async function prepareBatch(client: Client, topic: string, messages: NewMessage[], batch: object, queuePath = client.queuePath(topic)): Promise<string> {
   const texts = messages.map(encode);
   const parts = [];
+  if (client.declaredGroup(topic) !== undefined) await client.createNow(topic, client.timeout); // the gateway would declare no group
   for (let jobs; (jobs = takeBatch(texts, REQUEST_BYTES, String)).length > 0; ) {
     if (parts.length === 0 && texts.length === 0) return encode({ ...batch, jobs: messages });
     const call = { path: `${queuePath}/batches/parts`, body: `{"jobs":[${jobs.join()}]}` };

@@ -83,6 +83,8 @@ export const topicPath = (topic: string) => `/topics/${encodeURIComponent(topic)
 export class Client {
   readonly group: string;
   longPolls = 0;
+  /** The queues for which this process has workers, so that it knows their group. */
+  readonly served = new Set<string>();
   readonly #resultGroup?: string;
   #hasOldGateway = false;
   readonly timeout: number;
@@ -165,7 +167,8 @@ export class Client {
       const body = `[${takeBatch(run, REQUEST_BYTES, String).join()}]`;
       const post = (headers?: Record<string, string>) =>
         this.request<{ results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] }>({ method: "POST", path, body, headers });
-      const { results } = await post(hasIds && !untilFinished && !replace ? undefined : { "Idempotency-Key": randomUUID() }).catch((error: unknown) => {
+      const key = hasIds && !untilFinished && !replace ? undefined : { "Idempotency-Key": randomUUID() };
+      const { results } = await this.produce(topic, (more) => post({ ...key, ...more }), this.timeout).catch((error: unknown) => {
         if (replace) throw explained("The option replace", error);
         if (!(untilFinished && error instanceof GatewayError && error.status === 400 && error.message.includes("Idempotency-Key"))) throw error;
         if (!this.#hasOldGateway) process.emitWarning("Until the gateway is upgraded, a job with untilFinished can be stored twice");
@@ -182,7 +185,7 @@ export class Client {
     if (isDate(options.expires)) throw new TypeError("In a schedule, expires must be a duration, which counts from each occurrence");
     const times = { cron, zone, every: every === undefined ? undefined : `${milliseconds("every", every)}ms` };
     const body = encode({ ...this.message({ ...options, data }, {}), ...times, topic });
-    await this.#create(topic);
+    await this.createNow(topic, this.timeout);
     await this.request({ method: "PUT", path: `/schedules/${encodeURIComponent(name)}`, body });
   }
 
@@ -191,12 +194,30 @@ export class Client {
     await this.request({ method: "DELETE", path }).catch(ignoring(404));
   }
 
+  /** Calls `post` with further headers. If the topic has been deleted, it comes back as a queue. */
+  produce<T>(topic: string, post: (headers?: Record<string, string>) => Promise<T>, ms = 0): Promise<T> {
+    return post({ "Drmq-Needs-Topic": "1" }).catch(async (error: unknown) => {
+      ignoring(404)(error);
+      await this.createNow(topic, ms);
+      return post();
+    });
+  }
+
+  /** The group that a new topic declares. The default group of a sender is only a guess. */
+  declaredGroup(topic: string): string | undefined {
+    return this.served.has(topic) ? this.group : this.#resultGroup;
+  }
+
   /** Creates a missing topic so that it deletes finished jobs. A send would create one that keeps them. */
   async createNow(topic: string, ms = 0): Promise<void> {
     const path = topicPath(topic);
     const status = await this.connection.gateway.retry({ method: "GET", path }, ms).then(() => 200, (error: GatewayError) => ignoring(403, 404)(error) ?? error.status);
     if (status === 200) return;
-    await this.connection.gateway.retry({ method: "POST", path, body: encode({ num_partitions: 1, cleanup: "acked" }) }, ms).catch((error: GatewayError) => {
+    const post = (group?: string) => this.connection.gateway.retry({ method: "POST", path, body: encode({ num_partitions: 1, cleanup: "acked", group }) }, ms);
+    const group = this.declaredGroup(topic);
+    // The user may have no right on the group, or the cluster may be older.
+    const creation = group === undefined ? post() : post(group).catch((error: unknown) => ignoring(400, 401, 403, 501)(error) ?? post());
+    await creation.catch((error: GatewayError) => {
       ignoring(401, 403, 409)(error);
       if (status !== 404 || error.status !== 403) return;
       const fix = `drmqctl topics create ${topic} --partitions 1 --cleanup acked`;

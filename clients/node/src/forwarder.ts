@@ -355,7 +355,8 @@ export class Forwarder {
     if (replaces) headers = { "Idempotency-Key": randomUUID() }; // the job of another sender must not make these duplicates
     try {
       type Reply = { results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] };
-      const { results } = await this.client.connection.gateway.once<Reply>({ method: "POST", path, body, headers, timeout: CLAIM_MS });
+      const post = (more?: object) => this.client.connection.gateway.once<Reply>({ method: "POST", path, body, headers: { ...headers, ...more }, timeout: CLAIM_MS });
+      const { results } = await this.client.produce(rows[0].queue, post);
       for (const [i, result] of results.entries()) if (result.replaced_other_task) this.log(replacedTaskWarning(rows[i].queue, rows[i].jobId));
       for (const [i, { partition, offset, duplicate }] of results.entries())
         Object.assign(rows[i], { isStored: true, duplicateOf: duplicate && rows[i].hasChosenId ? `${partition}:${offset}` : undefined });

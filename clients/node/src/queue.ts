@@ -66,6 +66,7 @@ export class Queue<Data = unknown, Result = unknown> {
       job.policy = policy;
       return job.run(() => traced(this.name, this.name, job, async () => handler(job.parse() as Job<Data>)));
     };
+    this.#client.served.add(this.name);
     const source = { name: this.name, path: this.#client.queuePath(this.name), attempts, limits: this.#limits };
     await workHere({ client: this.#client, perform }, [source], [policy], options);
   }

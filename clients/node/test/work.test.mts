@@ -200,6 +200,24 @@ describe("a Queue", { concurrency: 4 }, () => {
     for (const kind of ["GatewayError", "Warning"]) assert.match(sender.log, RegExp(`${kind}: .* drmqctl topics create foreign --partitions 1 --cleanup acked`));
   });
 
+  it("declares only a group that it knows, and brings a deleted queue back with its policy", async (t) => {
+    const policy = async (name: string) => {
+      const { cleanup, group } = JSON.parse(await tool("drmqctl", `topics describe ${name} --json`)) as Record<string, string | null>;
+      return `${cleanup} ${group}`;
+    };
+    for (const args of ["users add sender --no-password", "acl allow sender write --topic denied"]) await tool("drmqctl", args);
+    const denied = new Queue("denied", { group: "billing", token: await tool("drmqctl", "tokens create sender") });
+    const [named, served] = [new Queue("named", { group: "billing" }), new Queue("served")];
+    work(t, served, () => {});
+    for (const queue of [new Queue("guessed"), new Queue("guessed", { group: "billing" }), denied, named, served]) await queue.send(1);
+    assert.deepEqual(await Promise.all(["guessed", "denied", "served"].map(policy)), ["acked null", "acked null", "acked workers"]);
+    for (const use of [() => named.send(1), () => named.send(1, { id: "a" }), () => named.schedule("named", 1, { every: "1d" })]) {
+      await tool("drmqctl", "topics delete named --yes");
+      await use();
+      assert.equal(await policy("named"), "acked billing");
+    }
+  });
+
   it("takes a list of gateways", async (t) => {
     const first = await proxy(t);
     const queue = new Queue<number>("list", { url: [first.url, node.url] });

@@ -542,6 +542,8 @@ class App:
             raise ValueError(f"No task uses the queue {min(unknown)}. The app's queues are: {', '.join(attempts)}")
         queue = self.queue(next(iter(attempts)))
         served = {name: attempts[name] for name in queues or attempts}
+        for name in served:
+            self.queue(name)._serve()
         fewest = min(task._policy.attempts or ATTEMPTS for task in self.tasks.values() if task.queue in served)
         return Source(queue._gateway, queue.group, served, self._limits_for(served), fewest)
 

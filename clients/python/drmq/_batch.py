@@ -35,7 +35,7 @@ def post(queue: Queue, route: str, body: str, key: str | None = None) -> dict[st
 
 def upload(queue: Queue, messages: Iterable[str], fields: dict[str, Any]) -> str:
     """Returns the JSON that starts a batch. The jobs of a large one are stored first, in parts that do not run yet."""
-    queue._create()
+    queue._create(again=queue._declared_group is not None)  # the gateway would create it without a group
     rest = iter(messages)
     chunks = (chunk for some in iter(lambda: list(itertools.islice(rest, BATCH_JOBS)), []) for chunk in batches(some))
     first = list(itertools.islice(chunks, 2))

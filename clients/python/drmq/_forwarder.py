@@ -426,7 +426,9 @@ class Forwarder:
         if replaces := rows[0].replaces:  # the job of another sender must not make these duplicates
             headers = {"Idempotency-Key": uuid.uuid4().hex}
         try:
-            reply = queue._gateway.once("POST", path, body, timeout=CLAIM_MS / 1000, headers=headers)
+            reply = queue._produce(
+                lambda more: queue._gateway.once("POST", path, body, timeout=CLAIM_MS / 1000, headers=headers | more)
+            )
         except GatewayError as error:
             if error.status not in (401, 403) and not isinstance(error.__cause__, ConnectionRefusedError):
                 for row in rows:

@@ -216,14 +216,15 @@ class Gateway:
             raise
 
     def retry(
-        self, method: str, path: str, body: str = "", *, seconds: float, key: str | None = None, wait: float = 0
+        self, method: str, path: str, body: str = "", *, seconds: float, key: str | None = None, wait: float = 0,
+        headers: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
         """Repeats an idempotent request for `seconds`, and on every gateway. A long poll may take `wait` seconds."""
         deadline, failures = time.monotonic() + seconds, 0
         while True:
             try:
                 timeout = min(wait + RESPONSE_SECONDS, max(0, deadline - time.monotonic()) + 5)
-                return self.once(method, path, body, key=key, timeout=timeout)
+                return self.once(method, path, body, key=key, timeout=timeout, headers=headers)
             except GatewayError as error:
                 left = deadline - time.monotonic()
                 if not error.retriable or (left <= 0 and failures + 1 >= len(self._endpoints)):

@@ -12,7 +12,7 @@ import re
 import time
 import traceback
 import uuid
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
@@ -321,6 +321,7 @@ class Queue:
         self._limits = _values.limits_of(rate, concurrency)
         self.name, self.group = name, "workers" if group is None else group
         self._result_group = group  # None leaves the choice to the broker
+        self._declared_group = group  # for a new topic; the default group of a sender is only a guess
         self._own_gateway = default_gateway(url, default_token(token, token_file), ca)
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
         test = os.environ.get(TEST_URL)
@@ -386,7 +387,7 @@ class Queue:
                 path, body = f"{self._path}/produce{query}", f"[{','.join(batch)}]"
                 key = uuid.uuid4().hex if query or replace or not has_ids else None
                 try:
-                    reply = self._request("POST", path, body, key)
+                    reply = self._produce(functools.partial(self._request, "POST", path, body, key))
                 except GatewayError as error:
                     if replace:
                         raise explained("The option replace", error) from None
@@ -435,7 +436,7 @@ class Queue:
         job = NewJob(data, key=key, priority=priority, expires=expires, keep_result=keep_result, headers=headers)
         body = message_of(job, False, self._result_group)
         body |= {name: value for name, value in times.items() if value is not None}
-        self._create()
+        self._create(again=True)
         self._request("PUT", f"/schedules/{quote(name, safe='')}", encode(body | {"topic": self.name}))
 
     def unschedule(self, name: str) -> None:
@@ -450,6 +451,7 @@ class Queue:
         stop_timeout: Duration | None = None,
     ) -> Worker:
         """Returns a worker that has not started. `attempts` applies to the whole group."""
+        self._serve()
         return Worker(
             lambda: Source(self._gateway, self.group, {self.name: attempts}, {self.name: self._limits}), handler,
             Policy.parse(None, backoff, timeout, delays), concurrency, lease, prefetch, stop_timeout,
@@ -476,12 +478,33 @@ class Queue:
         finished = {row["job"] for row in rows if row["result"] == "finished" and row["group"] == self.group}
         return len({row["job"] for row in rows if row["result"] == "cancelled"} - finished)
 
-    def _request(self, method: str, path: str, body: str = "", key: str | None = None) -> dict[str, Any]:
-        return self._gateway.retry(method, path, body, seconds=self._seconds, key=key)
+    def _request(
+        self, method: str, path: str, body: str = "", key: str | None = None, headers: dict[str, str] | None = None
+    ) -> dict[str, Any]:
+        return self._gateway.retry(method, path, body, seconds=self._seconds, key=key, headers=headers)
 
-    def _create(self) -> None:
+    def _serve(self) -> None:
+        """Notes that this process has workers for the queue, so it knows their group."""
+        self._declared_group = self.group
+
+    def _produce(self, post: Callable[[dict[str, str]], dict[str, Any]]) -> dict[str, Any]:
+        """Calls `post` with further headers. If the topic has been deleted, it comes back as a queue."""
+        with ignoring(404):
+            return post({"Drmq-Needs-Topic": "1"})
+        self._create(again=True)
+        return post({})
+
+    def _post_topic(self) -> None:
+        settings = {"num_partitions": 1, "cleanup": "acked"}
+        if self._declared_group is not None:
+            with ignoring(400, 401, 403, 501):  # the user has no right on the group, or the cluster is older
+                self._request("POST", self._path, encode(settings | {"group": self._declared_group}))
+                return
+        self._request("POST", self._path, encode(settings))
+
+    def _create(self, again: bool = False) -> None:
         """Creates a missing topic so that it deletes finished jobs. A send would create one that keeps them."""
-        if self._created_on is (gateway := self._gateway):
+        if self._created_on is (gateway := self._gateway) and not again:
             return
         try:
             self._request("GET", self._path)
@@ -490,7 +513,7 @@ class Queue:
                 raise
             try:
                 with ignoring(409):
-                    self._request("POST", self._path, encode({"num_partitions": 1, "cleanup": "acked"}))
+                    self._post_topic()
             except GatewayError as error:
                 if error.status not in (401, 403):
                     raise

@@ -168,6 +168,8 @@ class DjangoApp(_app.App):
         if self._backend.queues and (unknown := used - self._backend.queues):
             raise ValueError(f"The queue {min(unknown)} is not among the QUEUES of the setting TASKS")
         attempts = [policy.attempts or 1 for policy in (self._policy, *(t._policy for t in self.tasks.values()))]
+        for name in names:
+            self.queue(name)._serve()
         queue, most = self.queue(names[0]), max(_app.ATTEMPTS, *attempts)
         return Source(queue._gateway, queue.group, dict.fromkeys(names, most), self._limits_for(names), min(attempts))
 

@@ -13,6 +13,7 @@
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/front/relay.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/declared.h"
 #include "state/groups/dead-letter.h"
 
 /* Rights on topics, partitions and groups */
@@ -253,7 +254,8 @@ static bool is_automatic(const struct check *k, const Drmq__Proto__NewTopic *t) 
 /* Whether the request is for a job queue. Without the right to create one, a sender's first job would create a
  * topic that keeps finished jobs. */
 static bool is_automatic_queue(const struct check *k, const Drmq__Proto__NewTopic *t) {
-        return k->conn->broker->auto_create && t->partitions == 1 && t->n_setting == 1 &&
+        return k->conn->broker->auto_create && t->partitions == 1 &&
+               (t->n_setting == 1 || (t->n_setting == 2 && declared_by(t->setting[1]))) &&
                t->setting[0]->tag == POLICY_CLEANUP && !t->setting[0]->config[0] &&
                t->setting[0]->value == CLEANUP_ACKED && t->replicas == 0 && !t->is_rack_aware &&
                !t->with[0] && t->n_node_id == 0;
@@ -271,6 +273,26 @@ static void need_redrive(struct check *k,
                         need(k, RIGHT_READ, RESOURCE_TOPIC, topic);
                         need(k, RIGHT_WRITE, RESOURCE_TOPIC, settings[i]->config + n_key);
                 }
+}
+
+/* A declared group holds the topic's messages, as a consumer's group does. A mirror needs no right for it, because
+ * it must copy the configs of a topic even if it may not copy the groups. */
+static void need_declared(struct check *k,
+                          const char *topic,
+                          Drmq__Proto__TopicSetting *const *settings,
+                          size_t n) {
+        for (size_t i = 0; i < n; i++) {
+                const char *group = declared_by(settings[i]);
+
+                if (!group)
+                        continue;
+                if (!is_settled(k, RIGHT_READ) &&
+                    !(grants_group_rights(&k->grants, group, topic) & (RIGHT_READ | RIGHT_MANAGE)))
+                        deny(k, RIGHT_READ, RESOURCE_GROUP, group);
+                /* As in results_admit_group(), this name takes the results from other groups. */
+                if (streq(group, RESULT_GROUP_DEFAULT) && state_topic(metadata(k), topic))
+                        need(k, RIGHT_WRITE, RESOURCE_TOPIC, topic);
+        }
 }
 
 void check_topic_create(struct check *k, const void *message) {
@@ -292,6 +314,8 @@ void check_topic_create(struct check *k, const void *message) {
                 if (t->with[0])
                         need(k, RIGHT_DESCRIBE, RESOURCE_TOPIC, t->with);
                 need_redrive(k, t->name, t->setting, t->n_setting);
+                if (!t->mirror)
+                        need_declared(k, t->name, t->setting, t->n_setting);
         }
 }
 
@@ -303,6 +327,8 @@ void check_topic_alter(struct check *k, const void *message) {
         if (q->partitions == 0 || q->n_setting > 0)
                 need(k, RIGHT_ALTER_CONFIGS, RESOURCE_TOPIC, q->name);
         need_redrive(k, q->name, q->setting, q->n_setting);
+        if (q->mirror_epoch == 0)
+                need_declared(k, q->name, q->setting, q->n_setting);
 }
 
 void check_replicas(struct check *k, const void *message) {
@@ -458,7 +484,10 @@ void check_group_alter(struct check *k, const void *message) {
                 need(k, RIGHT_DELETE, RESOURCE_GROUP, q->group);
 
         if (q->queue[0] && q->n_setting == 0)
-                need(k, RIGHT_MANAGE, RESOURCE_TOPIC, q->queue);
+                need(k,
+                     streq(q->group, QUEUE_GROUP) ? RIGHT_MANAGE : RIGHT_DESCRIBE,
+                     RESOURCE_TOPIC,
+                     q->queue);
         else if (scope_topic(q->group))
                 check_queue_alter(k, q);
         else if (q->group[0] || q->n_setting > 0) /* the handler filters the list of groups */

@@ -13,6 +13,7 @@
 #include "drmqd/core/shard/lag.h"
 #include "state/groups/dead-letter.h"
 #include "state/groups/positions/last-use.h"
+#include "state/groups/settings/reserved.h"
 
 #define INTERVAL_USEC_MAX USEC_PER_HOUR
 /* A new leader counts sooner, and so does one whose notice an operator may be acting on. */
@@ -67,6 +68,7 @@ static bool is_kept(const struct broker *b, const struct shard *s, const struct 
         struct group *g = item->group;
 
         if (group_item_has_members(b, item) ||
+            topic_declaring(broker_metadata_state(b), item->partition_id, item->name) ||
             (p && (p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED ||
                    p->mirror_gate == GATE_MIRROR)))
                 return true;

@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/groups/queue-sync.h"
 
+#include "base/companions.h"
 #include "drmqd/core/groups/admission.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/node/route.h"
+#include "state/groups/settings/reserved.h"
+#include "state/topics/mirrors.h"
 
 /* A round ends after this many topics. Another follows. */
 #define TOPICS_PER_ROUND_MAX 4096u
@@ -46,8 +49,61 @@ static bool log_partition(struct broker *b, struct shard *s, const struct topic_
         return true;
 }
 
+/* Whether the group reads the topic by committed offsets, as far as this node's replicas show. */
+static bool commits_offsets(const struct broker *b, const struct topic *t, const char *group) {
+        const struct ordered_group *g = ordered_group(&broker_metadata_state(b)->ordered, group);
+        uint64_t offset;
+
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                const struct shard *s = broker_find_shard(b, broker_shard_of(b, t->partitions[i]));
+
+                if (s && state_position(s->state, group, t->partitions[i]->id, &offset))
+                        return true;
+        }
+        return g && ordered_is_subscribed(g, t->name);
+}
+
+/* A mirror gets its groups from its source, until it is promoted. */
+static bool log_declared(struct broker *b, struct shard *s, const struct topic *t) {
+        const size_t n_groups = s->state->groups.by_id.n_nodes + s->state->positions.n_nodes;
+        char name[TOPIC_NAME_MAX + 1];
+        size_t n = 0;
+
+        if (!topic_declared_group(broker_metadata_state(b), t, name) || topic_is_mirrored(t))
+                return false;
+
+        const bool reserves = !commits_offsets(b, t, name);
+
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                const uint64_t id = t->partitions[i]->id;
+                const struct group *g = groups_find(&s->state->groups, id, name);
+
+                if (t->partitions[i]->shard != s->number || shard_lacks(s, id) ||
+                    (reserves ? g || n_groups + n >= b->positions_max : !g || !g->is_reserved))
+                        continue;
+                reservation_write(coordinator_write(s->coordinator), name, id, reserves);
+                (void) pauses_log(b, s, name, &id, 1);
+                n++;
+        }
+        return n > 0;
+}
+
+void queues_log_late(struct broker *b, struct shard *s, const char *group, uint64_t partition_id) {
+        const struct state *metadata = broker_metadata_state(b);
+        const struct topic_partition *tp = state_topic_partition(metadata, partition_id);
+        const struct partition *p = state_partition(s->state, partition_id);
+
+        if (metadata->cluster.feature_level >= FEATURE_LEVEL_DECLARED_GROUPS && p && tp &&
+            !groups_find(&s->state->groups, partition_id, group) &&
+            !companion_origin(tp->topic->name) && partition_missed(p).n > 0)
+                reservation_write(coordinator_write(s->coordinator),
+                                  group,
+                                  partition_id,
+                                  /* reserves= */ true);
+}
+
 bool queues_log_topic(struct broker *b, struct shard *s, const struct topic *t) {
-        bool has_logged = false;
+        bool has_logged = log_declared(b, s, t);
 
         for (uint32_t i = 0; t->policy.configs && i < t->n_partitions; i++)
                 if (t->partitions[i]->shard == s->number && !shard_lacks(s, t->partitions[i]->id) &&

@@ -25,7 +25,7 @@ static void log_removed(struct broker *b, const struct shard *s, const struct gr
                      FIELD_PARTITION(g->partition->id),
                      FIELD_GROUP(g->name)),
               "Group %s skipped %" PRIu64 " %s of %s/%" PRIu32 " (offsets %" PRIu64 " to %" PRIu64
-              "): removed by retention (%s)",
+              "): %s (%s)",
               g->name,
               g->removed.n,
               g->removed.n == 1 ? "message" : "messages",
@@ -33,9 +33,11 @@ static void log_removed(struct broker *b, const struct shard *s, const struct gr
               p->number,
               g->removed.first,
               g->removed.last,
-              g->removed.first < g->partition->policy.purge_offset ? "topics purge"
-              : policy_is_set(&g->partition->policy.policy)        ? "the topic's settings"
-                                                                   : "log.max_bytes, log.max_age");
+              g->removed.is_missed ? "deleted before the group joined" : "removed by retention",
+              g->removed.is_missed                                   ? "cleanup=acked"
+              : g->removed.first < g->partition->policy.purge_offset ? "topics purge"
+              : policy_is_set(&g->partition->policy.policy)          ? "the topic's settings"
+                                                            : "log.max_bytes, log.max_age");
 }
 
 static void keep_for_members(struct group *g) {
@@ -43,6 +45,7 @@ static void keep_for_members(struct group *g) {
 
         u->first = u->n > 0 ? MIN(u->first, g->removed.first) : g->removed.first;
         u->last = g->removed.last;
+        u->is_missed = g->removed.is_missed;
         u->n += g->removed.n;
 }
 

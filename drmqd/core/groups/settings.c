@@ -30,7 +30,7 @@
 
 /* A change of any of these starts a round. */
 struct inputs {
-        uint64_t term, n_pool_changes;
+        uint64_t term, n_pool_changes, n_ordered_groups;
         uint64_t n_config_changes, n_cluster_changes, next_partition_id, n_topics, feature_level;
 };
 
@@ -516,6 +516,8 @@ void settings_sync_settle(struct settings_sync *y) {
         now = (struct inputs){
                 .term = y->shard->led_term,
                 .n_pool_changes = y->shard->state->groups.pools.n_changes,
+                .n_ordered_groups =
+                        metadata->policies.has_queues ? metadata->ordered.by_name.n_nodes : 0,
                 .n_config_changes = metadata->n_group_config_changes,
                 .n_cluster_changes = metadata->cluster.n_changes,
                 .next_partition_id = metadata->next_partition_id,

@@ -28,6 +28,7 @@
 #define FAILED_MAX_DEFAULT 2000000u
 #define CLASSIC_BYTES_MAX ((size_t) 64 << 20)
 #define GROUP_IDLE_USEC_DEFAULT (7 * USEC_PER_DAY)
+#define JOIN_GRACE_USEC_DEFAULT (300 * USEC_PER_SEC)
 #define SNAPSHOTS_MAX_DEFAULT 16u
 #define CATCH_UP_RATE_DEFAULT (UINT64_C(200) << 20)
 /* At a lower rate, the reads of a file transfer would time out while they wait for their turn. */
@@ -134,6 +135,7 @@ struct broker_config {
         uint64_t default_partitions;
         uint64_t default_replicas;
         usec_t initial_rebalance_usec;
+        usec_t join_grace_usec;                    /* service/groups/declared.h; 0: none */
         usec_t group_idle_usec, group_expiry_usec; /* groups/idle.h; 0: never */
         uint64_t segment_bytes;                    /* of data shards */
         uint64_t checkpoint_bytes;

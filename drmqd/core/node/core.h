@@ -85,7 +85,7 @@ struct broker {
         unsigned default_replicas; /* 0: new topics go to the default shards */
         uint64_t throttle_bytes_per_second;
         usec_t initial_rebalance_usec;
-        usec_t group_idle_usec, group_expiry_usec;
+        usec_t join_grace_usec, group_idle_usec, group_expiry_usec;
         uint64_t connections_max;
         uint64_t requests_per_connection;
         uint64_t connection_out_bytes;

@@ -29,6 +29,7 @@
 #include "drmqd/core/report/report-cold.h"
 #include "drmqd/core/report/report-transactions.h"
 #include "drmqd/core/report/report.h"
+#include "drmqd/core/service/enforcer.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/steps/runner.h"
 #include "raft/membership.h"
@@ -429,6 +430,17 @@ static void check_dedup(const struct broker *b, struct problem_list *l) {
         }
 }
 
+static void check_unserved_groups(const struct broker *b, struct problem_list *l) {
+        for (size_t i = 0; i < b->n_shards; i++)
+                if (enforcer_n_unserved(b->shards[i]->enforcer) > 0)
+                        problem_add(l,
+                                    PROBLEM_GROUP_UNSERVED,
+                                    0,
+                                    b->shards[i]->number,
+                                    "shard %" PRIu64 " keeps jobs for a group that nobody serves",
+                                    b->shards[i]->number);
+}
+
 static void check_idle_groups(const struct broker *b, struct problem_list *l) {
         for (size_t i = 0; i < b->n_shards; i++) {
                 const struct shard *s = b->shards[i];
@@ -523,6 +535,7 @@ static void (*const checks[])(const struct broker *b, struct problem_list *l) = 
         check_speed,
         check_letter_topics,
         check_idle_groups,
+        check_unserved_groups,
         limits_find_problems,
         check_configs,
         balancer_find_problems,

@@ -9,6 +9,7 @@
 #include "base/heap.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/unserved.h"
 #include "drmqd/core/service/postponed.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/service/trim.h"
@@ -41,6 +42,7 @@ struct enforcer {
         struct map candidates;
         struct heap due;
         struct postponed postponed;
+        struct unserved *unserved;
 
         /* A change of any of these starts a pass over all partitions. */
         uint64_t term; /* 0: this replica does not lead */
@@ -537,6 +539,8 @@ static void notice_padding(struct enforcer *e) {
 void enforcer_settle(struct enforcer *e) {
         usec_t due_usec;
 
+        if (e)
+                unserved_settle(e->unserved);
         if (!e || e->is_busy)
                 return;
         if (e->clock_ms == 0)
@@ -565,6 +569,10 @@ void enforcer_settle(struct enforcer *e) {
         /* Without memory for the timer, the next event tries again. */
         if (due_usec < e->timer_usec && io_timer_set(e->broker->io, &e->timer, due_usec) >= 0)
                 e->timer_usec = due_usec;
+}
+
+uint64_t enforcer_n_unserved(const struct enforcer *e) {
+        return e ? unserved_count(e->unserved) : 0;
 }
 
 void enforcer_freeze(struct enforcer *e) {
@@ -600,6 +608,11 @@ int enforcer_new(struct broker *b, struct shard *s, struct enforcer **ret) {
         map_init(&e->candidates, candidate_compare);
         heap_init(&e->due);
         postponed_init(&e->postponed);
+        e->unserved = unserved_new(b, s);
+        if (!e->unserved) {
+                enforcer_free(e);
+                return -ENOMEM;
+        }
         *ret = e;
         return 0;
 }
@@ -613,6 +626,7 @@ struct enforcer *enforcer_free(struct enforcer *e) {
         if (e->is_waiting)
                 list_remove(&e->waiter.link);
         trim_free(e->trim);
+        unserved_free(e->unserved);
         forget_candidates(e);
         heap_done(&e->due);
         postponed_done(&e->postponed);

@@ -35,3 +35,5 @@ void enforcer_freeze(struct enforcer *e);
 void enforcer_postpone(struct enforcer *e, uint64_t partition_id, usec_t duration_usec);
 /* Implements shard_events.awaits_policies. */
 bool enforcer_defers_limits(struct enforcer *e);
+/* See groups/unserved.h. @e may be NULL. */
+uint64_t enforcer_n_unserved(const struct enforcer *e);

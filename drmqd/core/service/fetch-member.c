@@ -462,9 +462,10 @@ bool fetch_member_item_check(struct fetch *f,
                 return false;
         }
         item->why_paused = group_why_paused(g);
+        item->has_removed = g->unreported.n > 0 &&
+                            (f->is_receive ? g->unreported.is_missed : !f->is_superseded);
         if (f->is_superseded || !m)
                 return false;
-        item->has_removed = g->unreported.n > 0 && !f->is_receive;
         while ((n = next_unsent(f, item, m))) {
                 struct lease *l = CONTAINER_OF(n, struct lease, in_unsent);
 
@@ -576,6 +577,7 @@ size_t fetch_member_fill_partitions(const struct fetch *f,
                 }
                 if (removed.n > 0) {
                         partitions[n - 1].n_removed = removed.n;
+                        partitions[n - 1].is_missed = removed.is_missed;
                         partitions[n - 1].first_removed_offset = removed.first;
                         partitions[n - 1].last_removed_offset = removed.last;
                 }

@@ -9,6 +9,7 @@
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/pauses.h"
+#include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/groups/settings.h"
 #include "drmqd/core/groups/slots.h"
 #include "drmqd/core/node/hooks.h"
@@ -272,6 +273,17 @@ static void receive_respond(struct receive *v, enum group_result result) {
 
 static void receive_decide(struct receive *v, bool is_eager);
 
+/* Whether its join has created a group that has missed messages. */
+static bool receive_is_late(const struct receive *v) {
+        for (size_t i = 0; v->n_joins > 0 && i < v->queue->key.n; i++) {
+                const struct group *g = group_at(v->queue->all->shard, &v->queue->key, i);
+
+                if (g && g->unreported.n > 0 && g->unreported.is_missed)
+                        return true;
+        }
+        return false;
+}
+
 static void receive_on_logged(struct group_ask *ask, int error, const uint8_t *results) {
         struct receive *v = CONTAINER_OF(ask, struct receive, ask);
         const enum group_result result = error < 0 ? GROUP_STALE : results[v->n_joins];
@@ -303,7 +315,7 @@ static void receive_on_logged(struct group_ask *ask, int error, const uint8_t *r
                         }
         }
 
-        if (result != GROUP_STALE || !v->request->conn) {
+        if (result != GROUP_STALE || !v->request->conn || receive_is_late(v)) {
                 receive_respond(v, result);
                 return;
         }
@@ -320,7 +332,7 @@ static bool receive_needs_join(const struct receive *v) {
         for (size_t i = 0; i < v->queue->key.n; i++) {
                 const struct group *g = group_at(v->queue->all->shard, &v->queue->key, i);
 
-                if (!g || g->flags & GROUP_MIRRORED)
+                if (!g || g->is_reserved || g->flags & GROUP_MIRRORED)
                         return true;
                 if (settings && settings->tries > 0 && g->queue.lease_ms == 0 &&
                     group_rules_of(g)->tries == 0 &&
@@ -341,6 +353,8 @@ static uint64_t receive_propose(struct receive *v, uint64_t n_jobs, bool joins) 
         u->n_claimed += v->n_claimed;
         v->n_changes = u->n_changes;
         v->n_joins = joins ? u->key.n : 0;
+        for (size_t i = 0; i < v->n_joins; i++)
+                queues_log_late(u->all->broker, u->all->shard, q->group, u->key.ids[i]);
         coordinator_ask(c, &v->ask, receive_on_logged);
         for (size_t i = 0; i < v->n_joins; i++)
                 group_write_join(coordinator_write(c),

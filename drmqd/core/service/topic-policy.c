@@ -10,6 +10,7 @@
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/declared.h"
 #include "drmqd/core/service/service.h"
 #include "state/groups/dead-letter.h"
 
@@ -122,7 +123,7 @@ const char *policy_check_repair(const struct topic *t, const Drmq__Proto__TopicA
                 const Drmq__Proto__TopicSetting *s = q->setting[i];
 
                 /* The Kafka front end makes this check itself, because it sends only the differences. */
-                if (s->config[0] && q->version != 0 &&
+                if (s->config[0] && q->version != 0 && !declared_by(s) &&
                     strncmp(s->config, QUEUE_PREFIX, strlen(QUEUE_PREFIX)) != 0)
                         return NULL;
                 if (!s->config[0] && s->tag < _POLICY_SETTING_MAX)

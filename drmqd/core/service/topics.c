@@ -32,6 +32,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/declared.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/steps/runner.h"
@@ -804,7 +805,7 @@ static void change_alter(struct change *c, struct byte_writer *w) {
 
         n = q->partitions == 0 && q->n_setting > 0 ? t->n_partitions : q->partitions;
         topic_draft_init(&d, t);
-        c->invalid_settings = policy_check_repair(t, q) ?: policy_change(c->broker, &d, q->setting, q->n_setting)
+        c->invalid_settings = policy_check_repair(t, q) ?: declared_check(t->name, q->setting, q->n_setting) ?: policy_change(c->broker, &d, q->setting, q->n_setting)
                                       ?: redrive_set_owner(c->broker,
                                                            &d,
                                                            q->setting,
@@ -1695,7 +1696,8 @@ static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t
         const char *problem;
 
         topic_draft_init(&d, /* t= */ NULL);
-        problem = policy_change(r->broker, &d, t->setting, t->n_setting);
+        problem = declared_check(t->name, t->setting, t->n_setting)
+                          ?: policy_change(r->broker, &d, t->setting, t->n_setting);
         if (!problem && r->conn)
                 problem = redrive_set_owner(r->broker,
                                             &d,

@@ -5,6 +5,7 @@
 #include "base/bug.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/declared.h"
 #include "drmqd/core/service/readers.h"
 #include "drmqd/core/service/topic-policy.h"
 
@@ -397,6 +398,14 @@ static enum phase phase_acked(struct trim *t,
                 task->retry_ms = task->now_ms + SEARCH_MS_MIN;
                 return PHASE_DONE;
         }
+
+        const int64_t wait_ms = declared_wait_ms(t->broker, t->shard, p);
+
+        if (wait_ms > 0) {
+                task->retry_ms = MIN(task->retry_ms ?: INT64_MAX, task->now_ms + wait_ms);
+                return PHASE_DONE;
+        }
+
         n = find_acked(t->shard->state, p, op, task, &offset, ranges);
         if (n > 0) {
                 const int r = BUG(FORGET_READER) ? 1 : readers_are_all_on(t->readers, p);

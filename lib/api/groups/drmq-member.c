@@ -13,6 +13,7 @@
 #include "api/drmq-producer.h"
 #include "api/pipes.h"
 #include "api/jobs/results.h"
+#include "api/queues.h"
 #include "api/shards.h"
 #include "base/text/plural.h"
 #include "api/topics.h"
@@ -423,7 +424,7 @@ _public_ int drmq_member_next_pause(drmq_member *m, const char **ret_topic, cons
         return 1;
 }
 
-_public_ int drmq_member_next_skip(drmq_member *m, struct drmq_skip *ret) {
+int member_next_skip(drmq_member *m, struct drmq_skip *ret, bool *ret_is_missed) {
         struct sharer_skip skip;
 
         assert_return(m, -EINVAL);
@@ -431,16 +432,21 @@ _public_ int drmq_member_next_skip(drmq_member *m, struct drmq_skip *ret) {
 
         if (!m->sharer || !sharer_next_skip(m->sharer, &skip))
                 return 0;
+        *ret_is_missed = skip.reason == SHARER_SKIP_MISSED;
         *ret = (struct drmq_skip){
                 .topic = skip.topic,
                 .partition = skip.partition,
-                .reason = skip.reason == SHARER_SKIP_REMOVED ? DRMQ_SKIP_REMOVED
-                                                             : DRMQ_SKIP_UNDECODABLE,
+                .reason = skip.reason != SHARER_SKIP_UNDECODABLE ? DRMQ_SKIP_REMOVED
+                                                                 : DRMQ_SKIP_UNDECODABLE,
                 .n_messages = skip.n,
                 .first_offset = skip.first_offset,
                 .last_offset = skip.last_offset,
         };
         return 1;
+}
+
+_public_ int drmq_member_next_skip(drmq_member *m, struct drmq_skip *ret) {
+        return member_next_skip(m, ret, &(bool){ false });
 }
 
 _public_ int drmq_member_stop(drmq_member *m) {

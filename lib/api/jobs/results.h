@@ -111,6 +111,8 @@ void member_set_confirms_from(drmq_member *m, uint32_t attempt);
 int member_confirm_start(drmq_member *m, size_t i);
 /* During or after a receive: why the group is paused, or NULL. */
 const char *operation_why_paused(const drmq_operation *op);
+/* See leaser_n_missed(). */
+uint64_t operation_n_missed(const drmq_operation *op);
 /* Like drmq_member_ack_with(), with a result instead of messages. */
 int member_complete(drmq_member *m,
                     const struct drmq_lease *lease,

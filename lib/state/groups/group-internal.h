@@ -64,6 +64,7 @@ int group_get(struct state *s,
               uint64_t offset,
               unsigned flags,
               struct group **ret);
+void group_delete(struct state *s, struct group *g);
 /* Ends all leases, and continues at @offset. The caller touches the group. */
 void group_reset(struct group *g, uint64_t offset);
 /* Makes all new messages ready. @pending: of delays_pending(). Returns 0 or -ENOMEM. */

@@ -1127,6 +1127,9 @@ int group_apply_join(struct state *s, struct operation *op) {
         m->window = (uint32_t) MIN(op->window, (uint64_t) GROUP_WINDOW_MAX);
         m->has_departed = false;
         g->flags &= ~(unsigned) GROUP_MIRRORED;
+        if (g->is_reserved && is_share)
+                g->flags |= GROUP_NO_BREAKER;
+        g->is_reserved = false;
         list_remove(&m->vacant);
         lease_ms =
                 configured(g, GROUP_CONFIGURED_LEASE, is_share, lease_ms, GROUP_LEASE_MS_DEFAULT);
@@ -1428,6 +1431,7 @@ void group_write_change(struct byte_writer *w,
 void group_reset(struct group *g, uint64_t offset) {
         group_clear(g);
         g->flags &= ~(unsigned) GROUP_MIRRORED;
+        g->is_reserved = false;
         g->n_resets++;
         g->used_ms = g->groups->entry_ms;
         g->n_recent = g->n_recent_dead = 0;
@@ -1435,6 +1439,11 @@ void group_reset(struct group *g, uint64_t offset) {
                 MAX(g->partition->first_offset, MIN(offset, g->partition->next_offset));
         MAP_FOREACH(&g->members, n)
                 member_check_turn(CONTAINER_OF(n, struct member, by_id));
+}
+
+void group_delete(struct state *s, struct group *g) {
+        policies_touch(s, g->partition);
+        group_free(&s->groups, g);
 }
 
 int group_apply_change(struct state *s, struct operation *op) {
@@ -1474,8 +1483,7 @@ int group_apply_change(struct state *s, struct operation *op) {
                 g->n_recent = g->n_recent_dead = 0;
                 break;
         case GROUP_CHANGE_DELETE:
-                policies_touch(s, g->partition);
-                group_free(&s->groups, g);
+                group_delete(s, g);
                 break;
         case GROUP_CHANGE_RESET:
         case GROUP_CHANGE_START:

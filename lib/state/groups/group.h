@@ -127,6 +127,7 @@ enum group_op {
         GROUP_OP_START = 33,      /* state/groups/positions/starts.h */
         GROUP_OP_ADMIT_RUNS = 41, /* these two: state/groups/dispatch/group-keys.h */
         GROUP_OP_RETIRE = 42,
+        GROUP_OP_RESERVE = 171, /* state/groups/settings/reserved.h */
         GROUP_OP_DECIDE = 56,
         GROUP_OP_PROGRESS = 57, /* state/groups/jobs/job-progress.h */
         GROUP_OP_RECEIVE = 58,  /* these two: state/groups/leases/group-receive.h */
@@ -300,6 +301,7 @@ struct waiting {
 /* Messages that retention removed before a group had finished them: n of the offsets from first to last. */
 struct group_removed {
         uint64_t n, first, last;
+        bool is_missed; /* they were deleted before the group existed */
 };
 
 struct group {
@@ -353,6 +355,7 @@ struct group {
         struct map_node in_delaying;     /* groups.delaying */
         struct list timed;               /* groups.timed */
         int64_t used_ms;                 /* state/groups/positions/last-use.h */
+        bool is_reserved;                /* state/groups/settings/reserved.h */
         /* The leader's: whose share of limits.partitions the dead-letter topic uses (groups/dead-letter.h). */
         uint64_t charged_user_id;
         bool has_charged_user;

@@ -40,6 +40,7 @@ int mirror_apply(struct state *s, struct byte_reader *b) {
         mem_free(t->mirror);
         t->mirror = TAKE_PTR(c.mirror);
         t->mirror->changed_ms = s->time_ms;
+        s->n_group_config_changes++; /* a promoted topic gets its declared group */
         return 0;
 }
 
@@ -122,9 +123,9 @@ mirror_judge_group(const struct state *s, uint64_t partition_id, const struct mi
         const struct position *p = find_position(s, partition_id, g->name);
         struct group *leases = groups_find(&s->groups, partition_id, g->name);
 
-        if (g->has_leases ? p != NULL : leases != NULL)
+        if (g->has_leases ? p != NULL : leases && !leases->is_reserved)
                 return MIRROR_GROUP_OTHER_MODE;
-        if (leases)
+        if (leases && !leases->is_reserved)
                 return judge_leases(leases, g, offset);
         if (!p)
                 return MIRROR_GROUP_CHANGES;

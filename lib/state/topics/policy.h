@@ -162,7 +162,7 @@ struct policies {
         uint64_t n_changes;         /* grows with each change to a topic that has or had a policy */
         uint64_t n_horizon_changes; /* grows with each operation that may concern compaction */
         uint64_t n_uncompacted;     /* grows when a partition stops being compacted */
-        bool has_queues;            /* a topic has or had the attributes of an SQS queue */
+        bool has_queues;            /* a topic has or had SQS attributes or a declared group */
         struct list topics;         /* those topics, the most recently changed last */
         struct list touched; /* partitions that changed since the leader last took them from here */
 };

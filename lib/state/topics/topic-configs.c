@@ -123,7 +123,8 @@ int topic_configs_apply(struct state *s, struct operation *op) {
 
         if (!t || !text_is_valid(op->text))
                 return -EBADMSG;
-        if (queue_state_of(op->text) != QUEUE_UNMARKED) {
+        if (queue_state_of(op->text) != QUEUE_UNMARKED ||
+            config_text_find(op->text, DECLARED_GROUP)) {
                 s->policies.has_queues = true;
                 s->n_group_config_changes++;
         }

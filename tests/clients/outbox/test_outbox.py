@@ -350,6 +350,18 @@ def test_a_killed_send_is_stored_once_after_its_id_is_evicted(forwarder, proxy, 
     assert stored("q").count("mine") == 1
 
 
+@on("postgres")
+def test_a_deleted_queue_comes_back_with_its_policy(forwarder, sql):
+    insert(sql, "q", "first")
+    forwarder()
+    drained(sql)
+    tool("drmqctl topics delete q --yes")
+    insert(sql, "q", "second")
+    drained(sql)
+    assert stored("q") == ["second"]
+    assert "acked" in tool("drmqctl topics describe q")
+
+
 @direct
 def test_an_earlier_job_with_the_same_id_does_not_count_as_the_killed_send(forwarder, proxy, sql):
     for data, when in ("first", "after"), ("second", "before"):

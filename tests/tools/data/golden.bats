@@ -509,6 +509,17 @@ serves_store() { # NODE
         jq -e '.messages == 3 and .partitions[0].pinned_state == "skipped"' <<<"$output"
 }
 
+@test "a directory remembers that a declared group is only reserved" {
+        mkdir "$(drmqd_dir declared)"
+        tar -C "$(drmqd_dir declared)" -xzf "$golden/declared/stopped.tar.gz"
+        drmqctl log dump "$(drmqd_dir declared)/data" | grep 'reserve billing at jobs/0'
+        drmqctl log verify "$(drmqd_dir declared)/data"
+        start_drmqd_as declared
+        run drmq-recv -b "unix:$(drmqd_dir declared)/socket" jobs -g billing --single -e -f %v
+        stop_drmqd declared
+        [ "$output" = abc ]
+}
+
 @test "a directory remembers which group decides results" {
         local socket
 

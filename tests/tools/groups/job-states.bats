@@ -4,6 +4,7 @@
 # "groups why", "jobs list", the counts and the metrics agree on the state of every job, and on the age of the backlog.
 
 load ../../lib/drmq
+export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 topic=t$BATS_TEST_NUMBER
 
 setup_file() { start_drmqd; }

@@ -75,17 +75,21 @@ TEST(messages_go_when_they_are_old_and_the_shard_is_otherwise_idle) {
 }
 
 /* Stores an offset without the checks of a commit, as an older version did. */
-static void store_offset(struct fixture *x, uint64_t id, uint64_t offset) {
+static void propose_offset(struct fixture *x, const char *group, uint64_t id, uint64_t offset) {
         struct shard *s = broker_find_shard(x->f.broker, 1);
         struct proposal *p = proposal_new(ENTRY_GROUP, 0);
         struct byte_writer w = { 0 };
 
-        byte_writer_string(&w, "g");
+        byte_writer_string(&w, group);
         byte_writer_uleb(&w, id);
         byte_writer_uleb(&w, offset);
         ASSERT_OK(proposal_take_body(p, &w));
         (void) shard_propose(s, p, shard_append_time_ms(s), NULL, NULL);
         broker_settle(x->f.broker);
+}
+
+static void store_offset(struct fixture *x, uint64_t id, uint64_t offset) {
+        propose_offset(x, "g", id, offset);
         broker_fixture_run(&x->f, 5 * USEC_PER_SEC);
 }
 
@@ -118,6 +122,30 @@ TEST(a_stored_offset_past_the_end_deletes_nothing) {
         store_offset(&x, id, 9);
         assert_all_kept(&x, id);
         done(&x);
+}
+
+TEST(a_new_queue_waits_for_its_workers) {
+        static const struct {
+                const char *group;
+                usec_t wait_usec;
+        } cases[] = { { "audit", 5 * USEC_PER_MINUTE }, { "workers", 5 * USEC_PER_SEC } };
+
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
+                struct fixture x;
+                uint64_t id;
+
+                begin(&x);
+                x.f.broker->join_grace_usec = x.f.config.join_grace_usec = JOIN_GRACE_USEC_DEFAULT;
+                id = broker_client_topic(&x.c, "a", 1);
+                set(&x, "a", POLICY_CLEANUP, CLEANUP_ACKED);
+                (void) broker_client_produce(&x.c, id, 3, 10);
+                propose_offset(&x, cases[i].group, id, 3);
+                broker_fixture_run(&x.f, cases[i].wait_usec - USEC_PER_SEC);
+                ASSERT_EQ(state_partition(data(&x), id)->first_offset, 0);
+                broker_fixture_run(&x.f, 3 * USEC_PER_SEC);
+                ASSERT_EQ(state_partition(data(&x), id)->first_offset, 3);
+                done(&x);
+        }
 }
 
 TEST(a_clock_that_jumps_and_comes_back_deletes_nothing) {

@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/kafka/groups/classic.h"
 #include "drmqd/core/node/route.h"
+#include "state/groups/settings/reserved.h"
 
 static uint32_t read_be32(struct byte_reader *b) {
         const uint8_t *p = byte_reader_take(b, 4);
@@ -84,7 +85,7 @@ bool classic_meets_leases(const struct broker *b, const char *group, struct kafk
                         const struct shard *s =
                                 broker_find_shard(b, broker_shard_of(b, t->partitions[k]));
 
-                        if (s && groups_find(&s->state->groups, t->partitions[k]->id, group))
+                        if (s && groups_have_joined(&s->state->groups, t->partitions[k]->id, group))
                                 return true;
                 }
         }

@@ -14,6 +14,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/service.h"
 #include "state/groups/settings/group-stored.h"
+#include "state/groups/settings/reserved.h"
 
 struct alteration {
         struct waiter waiter;
@@ -41,7 +42,7 @@ bool queue_settings_are_known(struct request *r, void (*handler)(struct request 
 
 static bool creates_group(const struct shard *s, const char *group, const uint64_t *ids, size_t n) {
         for (size_t i = 0; i < n; i++)
-                if (!groups_find(&s->state->groups, ids[i], group))
+                if (!groups_have_joined(&s->state->groups, ids[i], group))
                         return true;
         return false;
 }

@@ -12,6 +12,7 @@
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/dead-letter.h"
 #include "drmqd/core/groups/pauses.h"
+#include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/group-alter.h"
@@ -491,6 +492,10 @@ static void join_log_starts(const struct group_call *call) {
         for (size_t i = 0; i < call->n; i++) {
                 const uint64_t id = q->partition[i]->partition_id, offset = q->partition[i]->offset;
 
+                if (groups_find(&call->shard->state->groups, id, q->group))
+                        continue;
+                if (offset == 0)
+                        queues_log_late(call->request->broker, call->shard, q->group, id);
                 if (start_is_due(call->request->broker, call->shard, id, q->group, offset))
                         start_write(coordinator_write(call->coordinator),
                                     id,

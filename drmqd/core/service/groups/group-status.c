@@ -16,6 +16,7 @@
 #include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/declared.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
@@ -620,6 +621,9 @@ void handle_group_change(struct request *r) {
                 return;
         if (q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_RESET &&
             !reset_is_allowed(r, call->shard, q))
+                return;
+        if (q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE &&
+            declared_withdraw(r, q, call->n))
                 return;
 
         call->request = r;

@@ -9,6 +9,7 @@
 #include "drmqd/core/groups/ordered-coordinator.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/ordered.h"
+#include "state/groups/settings/reserved.h"
 
 /* A listing takes no further group once it has this many members, topics and partitions. */
 #define LISTING_ROWS 10000u
@@ -209,7 +210,7 @@ static bool join_check_leases(struct request *r, const char *group, const struct
                 const struct shard *s =
                         broker_find_shard(r->broker, broker_shard_of(r->broker, t->partitions[i]));
 
-                if (!s || !groups_find(&s->state->groups, t->partitions[i]->id, group))
+                if (!s || !groups_have_joined(&s->state->groups, t->partitions[i]->id, group))
                         continue;
                 if (!request_await(r, AWAITED_SHARDS, &s->number, 1, handle_ordered_member))
                         ordered_fail_leased(r, group, t->name);

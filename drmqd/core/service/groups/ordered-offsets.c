@@ -20,6 +20,7 @@
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/service.h"
 #include "state/groups/positions/position-metadata.h"
+#include "state/groups/settings/reserved.h"
 
 #define OFFSETS_MAX 65536u
 
@@ -116,7 +117,7 @@ static struct shard *route(struct request *r,
         if (!ordered_request_is_valid(r, group))
                 return NULL;
         for (size_t i = 0; i < n; i++)
-                if (groups_find(&s->state->groups, ids[i], group)) {
+                if (groups_have_joined(&s->state->groups, ids[i], group)) {
                         ordered_fail_leased(r, group, partition_of(r, ids[i])->topic->name);
                         return NULL;
                 }

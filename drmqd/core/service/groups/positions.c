@@ -14,6 +14,7 @@
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/transactions/transactions.h"
 #include "state/groups/positions/position-metadata.h"
+#include "state/groups/settings/reserved.h"
 
 #define POSITIONS_MAX 65536u
 
@@ -67,7 +68,7 @@ static bool commit_is_shared(const struct commit_part *part) {
         const struct groups *gs = &part->shard->state->groups;
 
         for (size_t i = 0; gs->by_id.n_nodes > 0 && i < q->n_position; i++)
-                if (groups_find(gs, q->position[i]->partition_id, q->group))
+                if (groups_have_joined(gs, q->position[i]->partition_id, q->group))
                         return true;
         return false;
 }
@@ -133,7 +134,7 @@ static bool commit_awaits(struct request *r, const Drmq__Proto__PositionCommitRe
  * is answered then. */
 static bool
 refuse_shared(struct request *r, const struct shard *s, uint64_t id, const char *group) {
-        if (!groups_find(&s->state->groups, id, group))
+        if (!groups_have_joined(&s->state->groups, id, group))
                 return false;
         fail_shared(r, group);
         return true;

@@ -12,6 +12,7 @@
 #include "state/groups/settings/group-stored.h"
 #include "state/groups/jobs/jobs-moved.h"
 #include "state/groups/positions/starts.h"
+#include "state/groups/settings/reserved.h"
 
 /* A response is ended after the partition with which it reaches about this size. */
 #define READ_BYTES ((size_t) 1 << 20)
@@ -184,7 +185,7 @@ static void read_groups(struct reading *x) {
         for (size_t i = 0; i < n_leasing; i++) {
                 struct group *g = leasing[i];
 
-                m = add_group(x, g->name, g->first_offset);
+                m = group_is_placeholder(g) ? NULL : add_group(x, g->name, g->first_offset);
                 if (!m)
                         continue;
                 m->has_leases = true;

@@ -2,6 +2,7 @@
 #include "state/groups/positions/starts.h"
 
 #include "base/alloc.h"
+#include "state/groups/settings/reserved.h"
 #include "state/operation.h"
 
 static struct group_start *start_of(const struct map_node *n) {
@@ -88,7 +89,7 @@ bool start_is_change(const struct state *s,
         if (!p)
                 return false;
         offset = MIN(offset, p->next_offset);
-        if (!(flags & START_IS_COPY) && groups_find(&s->groups, partition_id, group))
+        if (!(flags & START_IS_COPY) && groups_have_joined(&s->groups, partition_id, group))
                 return false;
         if (!(flags & START_IS_COPY) && state_position(s, group, partition_id, &committed))
                 return x && offset < x->offset; /* I2 */

@@ -1,0 +1,33 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# A standby keeps the jobs of a declared group.
+# shellcheck disable=SC2154 # $topic comes from mirror.bash
+
+load ../lib/drmq
+load ../lib/mirror
+export DRMQ_GROUPS_JOIN_GRACE=off
+
+setup_file() { start_sides; }
+teardown_file() { stop_sides; }
+setup() { cd "$BATS_TEST_TMPDIR" || return; }
+teardown() { stop_followers; }
+
+shows() { b drmqctl topics describe "$topic$1" --json | jq -en "input | $2"; }
+has_ready() { [ "$(b drmqctl jobs list billing "$topic$1" --state ready | wc -l)" = "$2" ]; }
+
+@test "a standby follows a group that is declared, served or deleted" {
+        a drmqctl topics create "$topic"{,-served,-deleted} --cleanup acked --group billing
+        for name in "$topic"{,-served,-deleted}; do
+                a drmq-send "$name" 1 2 3
+                a drmq-recv "$name" -g audit -e
+        done
+        follow
+        wait_until shows -deleted '.group == "billing" and .messages == 3'
+        a drmq-recv "$topic-served" -g billing -n 1
+        a drmqctl groups delete billing "$topic-deleted" --yes
+        patience=60 wait_until shows -deleted '.group == null and .messages == 0'
+        b drmqctl mirrors promote "$topic*"
+        wait_until has_ready '' 3
+        has_ready -served 2
+}
