@@ -232,3 +232,11 @@ owns() { beat "$1" && replies 200 "(.assignment | length) == $2" 2>/dev/null; }
         problem 404
         drmqctl topics describe "$topic"
 }
+
+@test "the name of a user can have a slash or only dots too" {
+        for path in /users/oidc:shop%2Fann '/users/*?_name=..'; do
+                drmqctl users add "$(sed 's/.*[/=]//; s|%2F|/|' <<<"$path")" --no-password
+                http DELETE "$path"
+                replies 204
+        done
+}

@@ -29,8 +29,9 @@ setup() {
 queries=(status leader nodes shards 'topics list' 'topics describe wide' 'offsets wide' 'groups list'
         'groups describe workers' 'groups why workers numbers 5' 'dlq list' 'config show')
 
+# Each name includes its version. Only some linkers also define the versions as absolute symbols.
 symbols() {
-        nm -D --defined-only "$(dirname "$(command -v drmqd)")/../lib/libdrmq.so.0" | cut -d ' ' -f 3
+        nm -D --defined-only "$(dirname "$(command -v drmqd)")/../lib/libdrmq.so.0" | awk '$2 != "A" { print $3 }'
 }
 keys() {
         drmqctl config show --json | jq -r .key
