@@ -52,6 +52,7 @@ def test_a_job_that_runs_at_its_expiry_may_finish_but_is_not_retried(drmq_node: 
             batch, plain = expiring.batch([False, True]), expiring.send(False)
             with pytest.raises(drmq.JobExpired):
                 witness.options(expires=end).send().result(2 * WAIT)
+            until(lambda: "workers" in ctl("groups list"))
             if len(ctl("jobs list workers tasks --state running").splitlines()) == 3:
                 break
             release.set()
