@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "api/jobs/results.h"
+#include "api/queues.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "cli/connect.h"
@@ -313,8 +314,11 @@ static void tell_pauses(struct share *s) {
 
 static void tell_skips(struct share *s) {
         char text[PAUSE_TEXT_MAX];
+        struct drmq_skip skip;
+        bool is_missed;
 
-        while (connect_explain_skip(s->member, s->config->group, text)) {
+        while (member_next_skip(s->member, &skip, &is_missed) > 0) {
+                connect_explain_skip(&skip, is_missed, s->config->group, text);
                 progress_clear(&s->progress);
                 log_warning("%s", text);
         }

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "api/queues.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
@@ -451,6 +452,8 @@ int shell_poll(struct shell *s, size_t n_max, usec_t timeout_usec) {
         const size_t n_free = HELD_MAX - s->n_held;
         bool is_bounded = s->member && !s->auto_commit && n_max > n_free;
         char why_paused[PAUSE_TEXT_MAX], why_skipped[PAUSE_TEXT_MAX];
+        struct drmq_skip skip;
+        bool is_missed;
         bool is_interrupted;
         int n = 0, r;
 
@@ -473,8 +476,10 @@ int shell_poll(struct shell *s, size_t n_max, usec_t timeout_usec) {
         interrupt_hold(false);
         if (s->member && connect_explain_pause(s->member, s->group, why_paused))
                 log_warning("%s", why_paused);
-        while (s->member && connect_explain_skip(s->member, s->group, why_skipped))
+        while (s->member && member_next_skip(s->member, &skip, &is_missed) > 0) {
+                connect_explain_skip(&skip, is_missed, s->group, why_skipped);
                 log_warning("%s", why_skipped);
+        }
         is_interrupted = interrupt_count() > 0;
         if (interrupt_signal() == SIGINT)
                 (void) interrupt_take();

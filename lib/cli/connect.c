@@ -12,7 +12,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "api/queues.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
@@ -349,33 +348,31 @@ bool connect_explain_pause(drmq_member *m, const char *group, char ret[static PA
         return true;
 }
 
-bool connect_explain_skip(drmq_member *m, const char *group, char ret[static PAUSE_TEXT_MAX]) {
+void connect_explain_skip(const struct drmq_skip *skip,
+                          bool is_missed,
+                          const char *group,
+                          char ret[static PAUSE_TEXT_MAX]) {
         char why[PAUSE_TEXT_MAX / 2 + 128] = "removed by retention";
-        struct drmq_skip skip;
-        bool is_missed;
 
-        if (member_next_skip(m, &skip, &is_missed) <= 0)
-                return false;
         if (is_missed)
                 (void) snprintf(why, sizeof(why), "deleted before the group joined");
-        if (skip.reason == DRMQ_SKIP_UNDECODABLE)
+        if (skip->reason == DRMQ_SKIP_UNDECODABLE)
                 (void) snprintf(
                         why,
                         sizeof(why),
                         "the batch cannot be decoded and was rejected; see: drmqctl dlq show %s %s",
                         group,
-                        skip.topic);
+                        skip->topic);
         (void) snprintf(ret,
                         PAUSE_TEXT_MAX,
                         "Group %s skipped %" PRIu64 " %s of %s/%" PRIu32 " (offsets %" PRIu64
                         " to %" PRIu64 "): %s",
                         group,
-                        skip.n_messages,
-                        skip.n_messages == 1 ? "message" : "messages",
-                        skip.topic,
-                        skip.partition,
-                        skip.first_offset,
-                        skip.last_offset,
+                        skip->n_messages,
+                        skip->n_messages == 1 ? "message" : "messages",
+                        skip->topic,
+                        skip->partition,
+                        skip->first_offset,
+                        skip->last_offset,
                         why);
-        return true;
 }

@@ -45,5 +45,8 @@ int connect_error(const drmq_client *c, int r, const char *format, ...) _printf_
 bool connect_explain_pause(drmq_member *m, const char *group, char ret[static PAUSE_TEXT_MAX]);
 /* Whether a group with this reason for its pause only waits for room, and needs no resume. */
 bool pause_ends_by_itself(const char *why);
-/* Describes the next report of drmq_member_next_skip(). Returns false if there is none. */
-bool connect_explain_skip(drmq_member *m, const char *group, char ret[static PAUSE_TEXT_MAX]);
+/* Describes a report of member_next_skip(). */
+void connect_explain_skip(const struct drmq_skip *skip,
+                          bool is_missed,
+                          const char *group,
+                          char ret[static PAUSE_TEXT_MAX]);

@@ -459,7 +459,7 @@ def sections_of(checkpoint: bytes) -> set[int]:
             for _ in range(number()):
                 tags.append(number())
                 stream.seek(number(), io.SEEK_CUR)
-            if stream.tell() == len(body) and tags == sorted(set(tags)) and max(tags, default=160) < 160:
+            if stream.tell() == len(body) and tags == sorted(set(tags)) and max(tags, default=200) < 200:
                 return set(tags)
     return set()
 

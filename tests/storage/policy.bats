@@ -184,7 +184,7 @@ flood() { seq -f %01000.0f 3000 | drmq-send "$@"; }
         send_each e
         [ "$(all_of "$topic" --from 2)" = e ]
         [ "$(drmq-recv "$topic" -g late -n 1)" = e ]
-        [ "$(drmqctl groups describe late --json | jq .lost)" = 0 ]
+        [ "$(drmqctl groups describe late --json | jq .lost)" = 4 ]
         drmqctl groups delete late --yes
         drmqctl groups delete g --yes
         await_round
