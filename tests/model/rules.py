@@ -413,7 +413,7 @@ class Queue:
     def purge(self) -> None:
         """The queue keeps its ids, results and dead letters."""
         for job in self.having(*UNFINISHED):
-            job.state = "purged"
+            job.state = "replaced" if job.successor and not job.is_cancelled else "purged"  # a purge ends its run
         for job in self.jobs:
             job.copies = range(1)
 
