@@ -64,6 +64,9 @@ struct source {
         uint64_t handled_offset; /* I5: the batches below it */
         uint64_t held_index;     /* I5: the entry to read again from; 0: it is not held */
         bool lacks_outcomes;     /* and that has been reported */
+        /* The result of partition_of(), which holds for this log.state_version. */
+        const struct partition *partition;
+        uint64_t state_version;
 };
 
 /* A shard that is read. */
@@ -76,6 +79,7 @@ struct log {
         bool is_manifest_lost; /* and that has been reported */
 
         /* I4. These are loaded when they are first needed. */
+        uint64_t state_version; /* unique among all logs; renewed whenever the state may change */
         struct offline_log *state_log;
         struct state *state;
         unsigned n_state_lost; /* places of the log that the state lacks */
@@ -89,6 +93,7 @@ struct directory {
         struct map sources;
         struct log *logs;
         size_t n_logs, n_logs_allocated;
+        uint64_t n_state_versions;
         bool *is_known; /* of the topics */
         int inotify_fd;
 
@@ -122,6 +127,7 @@ static int load_state(struct directory *d, struct log *l) {
 
         l->state_log = offline_log_free(l->state_log);
         l->state = state_free(l->state);
+        l->state_version = ++d->n_state_versions;
         r = offline_node_open_log(d->node, l->number, &l->state_log);
         if (r >= 0)
                 r = state_new(&l->state);
@@ -141,6 +147,7 @@ static int update_state(struct directory *d, struct log *l) {
         unsigned n_lost = 0;
         int r = 0;
 
+        l->state_version = ++d->n_state_versions;
         if (l->state)
                 r = offline_log_refresh(l->state_log);
         if (l->state && r >= 0)
@@ -156,13 +163,21 @@ static int update_state(struct directory *d, struct log *l) {
                      : 0;
 }
 
+static const struct partition *partition_of(const struct log *l, struct source *s) {
+        if (s->state_version != l->state_version) {
+                s->partition = state_partition(l->state, s->id);
+                s->state_version = l->state_version;
+        }
+        return s->partition;
+}
+
 /* Returns the first offset from @offset on that has not been deleted, or UNKNOWN if the topic has. */
 static uint64_t next_live(const struct log *l, struct source *s, uint64_t offset) {
         const struct partition *p;
 
         if (!l->state || !l->state->policies.is_enabled)
                 return offset;
-        p = state_partition(l->state, s->id);
+        p = partition_of(l, s);
         if (p)
                 s->is_in_state = true;
         return p ? partition_next_live(p, offset) : s->is_in_state ? UNKNOWN : offset;
@@ -175,8 +190,8 @@ static bool has_expired(const struct directory *d, const struct log *l, int64_t 
 
 /* ---- Transactions (I5) ---- */
 
-static bool must_hold(const struct log *l, const struct source *s, const struct batch_view *v) {
-        const struct partition *p = state_partition(l->state, s->id);
+static bool must_hold(const struct log *l, struct source *s, const struct batch_view *v) {
+        const struct partition *p = partition_of(l, s);
         const uint64_t offset = (uint64_t) v->base_offset;
 
         if (!p || l->n_state_lost > 0)
@@ -429,8 +444,9 @@ static bool is_too_late(const struct directory *d, int64_t append_time_ms) {
 static int take_slice(struct directory *d,
                       struct log *l,
                       const struct entry *e,
-                      const struct entry_slice *slice) {
-        struct source *s = find_source(d, l, slice->partition_id);
+                      const struct entry_slice *slice,
+                      struct source *s,
+                      bool is_verified) {
         struct batch_view v;
 
         if (!s || slice->base_offset + 1 == 0 || s->held_index > 0 ||
@@ -438,7 +454,8 @@ static int take_slice(struct directory *d,
                 return 1;
         tell_gap(d, l, s, slice->base_offset);
 
-        if (batch_view_init(slice->batch, slice->batch_bytes, &v) != 0 || batch_verify(&v) < 0) {
+        if (batch_view_init(slice->batch, slice->batch_bytes, &v) != 0 ||
+            (!is_verified && batch_verify(&v) < 0)) {
                 s->bad_path = mem_free(s->bad_path);
                 s->next_offset = slice->base_offset;
                 source_note_bad(s, offline_log_path(l->log), offline_log_pos(l->log));
@@ -609,7 +626,7 @@ static int take_item(struct directory *d,
                 return 1;
         }
         e = store_item_entry(item, &slice);
-        return take_slice(d, l, &e, &slice);
+        return take_slice(d, l, &e, &slice, s, /* is_verified= */ true);
 }
 
 /* Continues in the Raft log, or in the store again if @limit_index has kept some of it back. */
@@ -750,7 +767,12 @@ static int drain(struct directory *d, struct log *l) {
                                                storage_strerror(r));
 
                 for (unsigned i = 0; i < e.n_slices; i++) {
-                        r = take_slice(d, l, &e, e.slices + i);
+                        r = take_slice(d,
+                                       l,
+                                       &e,
+                                       e.slices + i,
+                                       find_source(d, l, e.slices[i].partition_id),
+                                       /* is_verified= */ false);
                         if (r <= 0)
                                 return r;
                 }

@@ -13,6 +13,7 @@
 /* If the file takes more passes than this, reading all gaps in each of them would multiply the bytes read. */
 #define PASSES_MAX 4u
 #define NARROW_GAP_BYTES 256u
+#define HUGE_PAGE_BYTES ((size_t) 2 << 20)
 #define PREFETCH_BYTES 1024u
 #define CACHE_LINE_BYTES 64u
 
@@ -25,10 +26,17 @@ struct gather_item {
 /* Each item is in two lists. */
 #define ITEM_COST_BYTES (2 * sizeof(struct gather_item))
 
+/* Huge pages save most page faults, and most TLB misses of the reader. */
+static size_t mapped_bytes(const struct pack_gather *g) {
+        return ALIGN_TO(g->data_bytes,
+                        g->data_bytes < HUGE_PAGE_BYTES ? IO_SECTOR_BYTES_MAX : HUGE_PAGE_BYTES);
+}
+
 void pack_gather_reset(struct pack_gather *g) {
         mem_free(g->items);
         mem_free(g->by_pos);
-        mem_free(g->data);
+        if (g->data)
+                io_unmap(g->io, g->data, mapped_bytes(g));
         *g = (struct pack_gather){ .max_bytes = g->max_bytes,
                                    .n_counted_bytes = g->n_counted_bytes };
 }
@@ -61,8 +69,11 @@ static uint64_t item_pos(const void *item) {
         return ((const struct gather_item *) item)->pos;
 }
 
-static int begin_loading(struct pack_gather *g) {
-        g->data = mem_alloc(g->data_bytes);
+static int begin_loading(struct pack_gather *g, struct io *io) {
+        bool is_huge;
+
+        g->io = io;
+        g->data = io_map(io, mapped_bytes(g), &is_huge);
         g->by_pos = new (struct gather_item, g->n_items);
         if (!g->data || !g->by_pos)
                 return -ENOMEM;
@@ -124,7 +135,7 @@ bool pack_gather_load(struct pack_gather *g, const struct pack_cursor *c) {
         buffer = mem_alloc(READ_BYTES);
         r = buffer ? io_open(c->io, c->pack->data_path, IO_OPEN_READ, &file) : -ENOMEM;
         if (r >= 0 && g->n_loaded == 0)
-                r = begin_loading(g);
+                r = begin_loading(g, c->io);
         while (r >= 0 && g->n_loaded < g->n_items && g->n_counted_bytes < end_bytes)
                 r = load_run(g, file, gap_bytes, buffer);
         if (r < 0)

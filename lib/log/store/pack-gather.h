@@ -8,7 +8,7 @@
  *
  *  I1  It is only a cache. A batch that it lacks, or that fails verification, is read through the cursor, so only the
  *      cursor reports errors and corruption.
- *  I2  Its batches and its list take at most max_bytes together.
+ *  I2  Its batches and its list take at most max_bytes together, rounded up to a huge page.
  */
 
 #include "log/store/store-rules.h"
@@ -24,6 +24,7 @@ struct pack_gather {
         struct gather_item *by_pos;
         size_t n_items, n_items_allocated, n_loaded, next_item;
         uint8_t *data; /* the batches, in the order of the file */
+        struct io *io; /* that has mapped it */
         size_t data_bytes, loaded_bytes;
         bool is_full;
         uint32_t end_row; /* pack_gather_ahead() has listed the rows before this one */
