@@ -6,6 +6,7 @@
 # works while the feature level is held back.
 
 load ../lib/drmq
+load ../lib/sort
 load upgrade
 
 setup() {
@@ -85,4 +86,18 @@ upgrades_after() { # SIGNAL
         old drmqctl log verify "$data"
         old start_drmqd_as "$node"
         old continues_level_12
+}
+
+has_adopted() { compgen -G "$data/shard-1/*.seg" >/dev/null; }
+
+@test "the packs that the release has adopted are sorted" {
+        old start_drmqd_as "$node" --set log.segment_size=1M --set log.checkpoint_size=1M
+        old drmqctl topics create t --partitions 50 --retention 30d
+        for ((i = 0; i < 10000; i += 1000)); do old send_scattered t $((i + 1)) $((i + 1000)); done
+        patience=60 wait_until has_adopted
+        stop_drmqd "$node" TERM
+
+        start_drmqd_as "$node" --set log.segment_size=1M
+        patience=60 wait_until has_sorted_all
+        holds_scattered t 1 10000
 }
