@@ -60,7 +60,6 @@ enum sim_count {
         SIM_COUNT_GONE_BY_ACK,
         SIM_COUNT_CLEANER_WRITTEN_BYTES,
         SIM_COUNT_CLEANER_FREED_BYTES,
-        SIM_COUNT_SORTED_BYTES,
         SIM_COUNT_SUPERSEDED,
         SIM_COUNT_TOMBSTONES_DROPPED,
         SIM_COUNT_SCRUB_REPAIRS,
@@ -98,6 +97,8 @@ enum sim_count {
         SIM_COUNT_BUCKET_FAILURES,
         SIM_COUNT_BUCKET_OUTAGES,
         SIM_COUNT_LATE_PUTS,
+        /* In sorting. */
+        SIM_COUNT_SORTED_BYTES,
         _SIM_COUNT_MAX,
 };
 
