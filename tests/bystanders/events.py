@@ -215,8 +215,8 @@ def sort(run):
 
     def send_more():
         for topic, text in ("brief", "x" * 1000), ("scattered", "x" * 16000):
-            cluster.run("drmq-send", "-b", cluster.running()[0].socket, topic, "--partitioner", "round-robin", "--batch", "1K",
-                        input=(text + "\n") * 500)
+            cluster.run("drmq-send", "-b", cluster.running()[0].socket, topic, "--partitioner", "round-robin",
+                        "--batch", "1K", input=(text + "\n") * 500)
         run.settle()
         # The expired messages make the cleaners close the segments, which would take much longer to fill.
         cluster.ctl("clean", "--wait")
