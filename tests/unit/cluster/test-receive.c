@@ -641,6 +641,8 @@ TEST(racing_sends_of_an_id_to_different_partitions_store_one_message, .timeout_s
                         sim_server_end(leader_of(partition_at(round / 10 % 2)->shard),
                                        /* power_cut= */ true,
                                        USEC_PER_SEC);
+                /* A node restarts only here, and must be back before the next one fails. */
+                cluster_fixture_run(&f, round % 10 == 1 ? 2 * USEC_PER_SEC : 0);
                 for (size_t i = 0; i < ELEMENTSOF(sends); i++)
                         (void) id_end(sends[i]);
                 for (uint32_t i = 0; i < 4; i++) {
