@@ -41,6 +41,24 @@ has_deferred() { (($(metric_sum drmq_sort_deferred_bytes) > 5000000)); }
         holds_scattered t 1 40000
 }
 
+@test "sorting does not start if its rows would make log.max_bytes delete messages" {
+        cluster_start 1 "${small[@]}"
+        drmqctl config set log.sort no
+        drmqctl topics create t --partitions 20
+        # Each change of the priority begins a batch.
+        seq 0 59999 | awk '{ printf "{\"partition\":%d,\"priority\":%d,\"value\":\"x\"}\n", $1 % 20, $1 / 20 % 2 }' |
+                drmq-send t --json
+        drmqctl config set log.max_bytes "$(du -sb "$(cluster_data 1)/shard-1" | cut -f1)"
+        drmqctl config unset log.sort
+        [ "$(metric_sum drmq_sort_pending_bytes)" -eq 0 ]
+        [ "$(metric_sum drmq_store_packs)" -eq 0 ]
+
+        drmqctl config set log.max_bytes 1T
+        send_scattered t 1 5000
+        cluster_until 60 has_sorted_some
+        [ "$(drmq-recv t -e | wc -l)" -eq 65000 ]
+}
+
 @test "--dir reads sorted packs in the same order and in large pieces" {
         local read=(drmq-recv t -e --dir "$(cluster_data 1)" -n 8000 -f '%p %o %v\n')
 

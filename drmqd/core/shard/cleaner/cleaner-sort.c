@@ -130,6 +130,18 @@ static bool has_room(const struct cleaner *c, uint64_t n_bytes, bool is_held) {
                                      is_held ? total_bytes / SPARE_DISK_FRACTION : 0);
 }
 
+/* Whether starting the cleaner would take the shard above log.max_bytes, which would delete messages to make room for rows. */
+static bool rows_displace_messages(const struct cleaner *c) {
+        const uint64_t max_bytes = retention_get_limits(c->shard->retention)->max_bytes;
+        struct shard_log_stats stats;
+
+        if (max_bytes == 0 || c->shard->state->policies.is_enabled)
+                return false;
+        shard_log_stats(c->shard->log, &stats);
+        /* The size of the rows is an estimate. */
+        return stats.n_bytes + cleaner_row_bytes(c) / 4 * 5 > max_bytes;
+}
+
 /* ---- Moving a scattered log to the store ---- */
 
 /* Returns the last entry of the segments that will be more than twice log.checkpoint_size from the end of the log before
@@ -154,7 +166,8 @@ bool cleaner_finds_scatter(const struct cleaner *c) {
 
         return c->config.sorts &&
                old_index(c) > MAX(shard_log_store(s->log)->last_index, s->state->log_start_index) &&
-               log_is_scattered(c) && has_room(c, 2 * cleaner_row_bytes(c), /* is_held= */ false);
+               log_is_scattered(c) && !rows_displace_messages(c) &&
+               has_room(c, 2 * cleaner_row_bytes(c), /* is_held= */ false);
 }
 
 /* The regular checkpoints would leave up to a segment more in the log, and even more after restarts. */
