@@ -70,11 +70,12 @@ static void report_change(const char *group,
                           const struct drmq_group_setting *wanted,
                           const struct drmq_group_setting *before) {
         const char *name = group_setting_defs[wanted->key].name;
-        char now[GROUP_SETTING_TEXT_MAX], old[GROUP_SETTING_TEXT_MAX];
+        char buffer[GROUP_SETTING_TEXT_MAX], old[GROUP_SETTING_TEXT_MAX];
+        const char *now;
 
         if (!would_change(wanted, before))
                 return;
-        (void) group_setting_format(now, wanted);
+        now = group_setting_format(buffer, wanted);
         if (before->source == DRMQ_GROUP_NOT_SET)
                 log_warning(STORED "To undo that, run: drmqctl groups alter %s --%s=default",
                             name,

@@ -31,6 +31,11 @@ receives() { [[ " $(receive -n 4) " == *" $1 "* ]]; }
         [ "$(receive --fair -n 9)" = "urgent1 urgent2 a1 b1 c1 a2 b2 a3 a4" ]
 }
 
+@test "a worker says that it has stored --fair" {
+        drmq-recv "$topic" -g "$group" --fair -e 2>said
+        grep -F 'Stored --fair=on for all topics' said
+}
+
 @test "turning it on and off over a backlog neither repeats nor strands a job" {
         seq 100000 | drmq-send "$topic" --key import
         drmq-send "$topic" --key other quiet
