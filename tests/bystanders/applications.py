@@ -65,6 +65,18 @@ def group_pipe(app):
     app.start("drmq-recv", topic, "-g", app.group, "-f", r"%v %d\n")
 
 
+@bystander(period=4, backlog=2)
+def backlog_reader(app):
+    """For each number, it reads a whole backlog of small batches in interleaved partitions."""
+    topic = app.topic(partitions=12)
+    values = "".join(f"{n:0600}\n" for n in range(3000))
+    (app.directory / "values").write_text(values)
+    app.cluster.run("drmq-send", "-b", app.cluster.running()[0].socket, topic, "--partitioner", "round-robin",
+                    "--batch", "1K", input=values)
+    app.start("sh", "-c", f'while read -r n; do until drmq-recv {topic} -e >got; do echo "error $n"; sleep 1; done; '
+              'LC_ALL=C sort got | cmp - values >&2 || exit; echo "$n"; done', is_fed=True)
+
+
 @bystander(line=spread)
 def declared_group(app):
     """The workers start only after another group has finished the first job."""
