@@ -153,6 +153,12 @@ static struct group **groups_by_age(struct reading *x, const struct partition *p
         return all;
 }
 
+/* A target below FEATURE_LEVEL_DECLARED_GROUPS ignores the declaration, and would delete what other groups have read. */
+static bool can_omit(const struct group *g, bool has_others) {
+        return group_is_placeholder(g) &&
+               (!has_others || g->partition->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED);
+}
+
 static void read_groups(struct reading *x) {
         Drmq__Proto__MirrorPartition *p = x->partition;
         const struct partition *partition = state_partition(x->state, p->partition_id);
@@ -185,7 +191,9 @@ static void read_groups(struct reading *x) {
         for (size_t i = 0; i < n_leasing; i++) {
                 struct group *g = leasing[i];
 
-                m = group_is_placeholder(g) ? NULL : add_group(x, g->name, g->first_offset);
+                if (can_omit(g, /* has_others= */ n_leasing > 1 || p->n_group > 0))
+                        continue;
+                m = add_group(x, g->name, g->first_offset);
                 if (!m)
                         continue;
                 m->has_leases = true;
