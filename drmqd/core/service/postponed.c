@@ -47,9 +47,7 @@ void postponed_set(struct postponed *x, uint64_t partition_id, usec_t now, usec_
 
 /* I2 */
 static bool is_short(const struct broker *b, const struct shard *s, const struct partition *p) {
-        return !shard_has_room(s, ROOM_ORDINARY) || !shard_log_has_room(s->log, ROOM_ORDINARY, 0) ||
-               topic_size_is_reached(b, s, p->id, p->policy.policy.values[POLICY_MAX_BYTES] / 2) ||
-               s->state->groups.jobs.n_marks >= JOB_MARKS_MAX / 8;
+        return topic_size_is_short(b, s, p) || s->state->groups.jobs.n_marks >= JOB_MARKS_MAX / 8;
 }
 
 bool postponed_keeps(struct postponed *x,

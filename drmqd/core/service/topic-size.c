@@ -51,6 +51,11 @@ bool topic_size_rejects(const struct request *r, const struct shard *s, uint64_t
                topic_size_is_reached(b, s, partition_id, waiting_bytes(b, s, partition_id));
 }
 
+bool topic_size_is_short(const struct broker *b, const struct shard *s, const struct partition *p) {
+        return !shard_has_room(s, ROOM_ORDINARY) ||
+               topic_size_is_reached(b, s, p->id, p->policy.policy.values[POLICY_MAX_BYTES] / 2);
+}
+
 bool topic_size_is_only_error(const struct broker *b,
                               const struct produce_result *results,
                               size_t n) {

@@ -16,6 +16,8 @@ bool topic_size_is_reached(const struct broker *b,
                            const struct shard *s,
                            uint64_t partition_id,
                            uint64_t n_more);
+/* Whether finished messages must not be kept: the disk is full, or the partition has reached half of its limit. */
+bool topic_size_is_short(const struct broker *b, const struct shard *s, const struct partition *p);
 /* Whether all results are TOPIC_FULL, and of one topic. Then topic_size_fail() can give the details. */
 bool topic_size_is_only_error(const struct broker *b,
                               const struct produce_result *results,

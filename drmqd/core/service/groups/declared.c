@@ -25,10 +25,8 @@ static bool has_reader(const struct state *s, const struct partition *p, const c
 
 /* I4 */
 static bool lacks_room(const struct broker *b, const struct shard *s, const struct partition *p) {
-        return !shard_has_room(s, ROOM_ORDINARY) ||
-               topic_size_is_reached(b, s, p->id, p->policy.policy.values[POLICY_MAX_BYTES] / 2) ||
-               (s->state->groups.jobs.n_marks >= JOB_MARKS_SPARE &&
-                jobs_cancelled(&s->state->groups.jobs, p->id));
+        return topic_size_is_short(b, s, p) || (s->state->groups.jobs.n_marks >= JOB_MARKS_SPARE &&
+                                                jobs_cancelled(&s->state->groups.jobs, p->id));
 }
 
 int64_t declared_wait_ms(const struct broker *b, const struct shard *s, const struct partition *p) {
