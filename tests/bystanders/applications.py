@@ -249,9 +249,9 @@ def schedule(app):
     app.start("drmq-recv", topic, "--json")
 
 
-@bystander(line=spread, exactly_once=True, in_order=True)
-def mirror(app):
-    topic, standby = app.topic(), f"unix:{app.directory}/socket"
+def start_standby(app, topic, *options):
+    """Also starts the topic's sender. Returns the address of the standby."""
+    standby = f"unix:{app.directory}/socket"
     login = app.cluster.variables("drmq.env")
     copy = ["drmq-mirror", "-b", standby, "--topics", topic, "--from", "drmq://" + login["DRMQ_BROKERS"],
             "--from-ca", login["DRMQ_CA"], "--from-user", "shop", "--from-password-file", login["DRMQ_PASSWORD_FILE"]]
@@ -259,8 +259,26 @@ def mirror(app):
     until((app.directory / "socket").exists, "the standby to listen", 0.05)
     app.cluster.run(*copy, "-e")
     send(app, topic)
-    app.start(*copy, settings=None, reports=False)
-    app.start("drmq-recv", "-b", standby, topic, settings=None)
+    app.start(*copy, *options, settings=None, reports=False)
+    return standby
+
+
+@bystander(line=spread, exactly_once=True, in_order=True)
+def mirror(app):
+    topic = app.topic()
+    app.start("drmq-recv", "-b", start_standby(app, topic), topic, settings=None)
+
+
+@bystander(line=spread, period=2, baseline=1)
+def standby_progress(app):
+    """A number arrives when the standby knows that its job is finished."""
+    topic = app.topic()
+    standby = start_standby(app, topic, "--groups", app.group)
+    app.start("drmq-recv", topic, "-g", app.group, reports=False)
+    app.start("drmq-recv", topic, "-g", "observer", "--exec",
+              f'until drmqctl jobs show {topic} "$DRMQ_PARTITION:$DRMQ_OFFSET" --group {app.group} --json | '
+              """grep -q '"state":"gone"'; do sleep 1; done; read -r n; echo "$n" >report""",
+              settings=None, environment={"DRMQ_BROKERS": standby})
 
 
 @bystander(period=3, backlog=1)
