@@ -348,6 +348,7 @@ static void on_appended(
         struct call *c, int r, const char *text, const ProtobufCMessage *response, void *userdata) {
         struct chunk *chunk = userdata;
         struct lane *l = chunk->lane;
+        char advice[CALL_TEXT_MAX];
 
         (void) response;
         if (r >= 0 && c->table.size != chunk->n * sizeof(struct mirror_result)) {
@@ -369,6 +370,13 @@ static void on_appended(
                 l->mirror->needs_refresh = true;
                 lane_complete(l, /* results= */ NULL);
                 return;
+        }
+        if (r == -ENOSPC && hold_is_used(l->mirror)) {
+                (void) snprintf(advice,
+                                sizeof(advice),
+                                "%s. If finished jobs fill the target, see drmq-mirror --no-hold",
+                                text);
+                text = advice;
         }
         if (r < 0 && !streq(l->problem, text))
                 log_warning("Cannot append to shard %" PRIu64 " of the target; retrying: %s",

@@ -10,10 +10,12 @@
  *      beyond the cut, or in a new topic, so the topics and the cut are read again.
  *  H3  There is one snapshot at a time, and a newer one does not replace it. It would never be written under lag.
  *  H4  Under lag, a busy queue has a gap below every new cut. The source is then asked to postpone its deletions.
+ *  H5  With -e, an open transaction is no failure. The snapshot is then written without the queues that must wait.
  */
 
 #include "base/alloc.h"
 #include "base/companions.h"
+#include "base/logging.h"
 #include "drmq-mirror/mirror.h"
 
 /* The numbers of cuts of one snapshot from which H4 applies, cut_moves() is selective, and it counts as stuck. */
@@ -21,11 +23,12 @@
 #define CUTS_SELECTIVE 6u
 #define CUTS_STUCK 10u
 #define POSTPONE_MS 30000u
+#define TRANSACTION_USEC (2 * USEC_PER_SEC) /* before H5 applies */
 #define NO_GAP INT64_MAX
 
 /* Kafka has no jobs, and a restore is promoted only when it is complete. */
 bool hold_is_used(const struct engine *m) {
-        return m->is_native && !m->restored && !m->is_check;
+        return m->is_native && !m->restored && !m->is_check && !m->skips_hold;
 }
 
 static bool is_covered(const struct mirrored *t) {
@@ -38,6 +41,13 @@ static bool copies_steps(const struct engine *m) {
         if (is_covered(t) && companion_is_for_work(t->name))
                 return true;
         return false;
+}
+
+/* Returns the queue of a companion, and otherwise the topic itself. */
+static struct mirrored *origin_of(struct mirrored *t) {
+        const char *name = companion_origin(t->name);
+
+        return (name ? topic_of_node(map_find(&t->mirror->topics, name)) : NULL) ?: t;
 }
 
 /* ---- Gaps ---- */
@@ -178,11 +188,7 @@ static bool can_promote_alone(const struct engine *m) {
         bool has_any = false;
 
         TOPICS_FOREACH(m, t) {
-                const char *name = companion_origin(t->name);
-                const struct mirrored *origin =
-                        name ? topic_of_node(map_find(&m->topics, name)) : NULL;
-
-                if (!is_covered(t) || (t->check == 0 && (!origin || origin->check == 0)))
+                if (!is_covered(t) || (t->check == 0 && origin_of(t)->check == 0))
                         continue;
                 if (companion_is_for_work(t->name) || t->phase == TOPIC_NEW)
                         return false;
@@ -192,6 +198,36 @@ static bool can_promote_alone(const struct engine *m) {
                 has_any = true;
         }
         return has_any;
+}
+
+/* H5 */
+static bool can_pass_transactions(const struct engine *m) {
+        if (!m->exits_at_end || !m->hold.has_cut || needs_cut(m) ||
+            now_monotonic_usec() - m->hold.taken_usec < MIN(TRANSACTION_USEC, m->timeout_usec / 8))
+                return false;
+        TOPICS_FOREACH(m, t)
+        PAIRS_FOREACH(t, p)
+        if (is_covered(t) && p->copied < MIN(p->cut, native_of(p->source)->listed_stable))
+                return false;
+        return true;
+}
+
+/* H5. A step can lead to any topic. A retry, a replacement, a result or a dead letter stays with its queue. */
+static void find_waiting_queues(struct engine *m) {
+        TOPICS_FOREACH(m, t) {
+                struct mirrored *queue = origin_of(t);
+                bool waits = companion_is_for_work(t->name);
+
+                if (!is_covered(t) || queue->waits_for_transaction)
+                        continue;
+                PAIRS_FOREACH(t, p)
+                waits |= p->copied < p->cut && (queue != t || p->records_mark != 0);
+                if (waits)
+                        log_warning(
+                                "The progress of groups in topic %s waits for an open transaction in the source, so a later run must copy it",
+                                queue->name);
+                queue->waits_for_transaction = waits;
+        }
 }
 
 bool hold_is_due(const struct engine *m) {
@@ -301,15 +337,24 @@ static int write_snapshot(struct engine *m) {
 
 int hold_write(struct engine *m) {
         const bool has_all = has_reached_cut(m, /* only_checked= */ false);
+        const bool passes = !has_all && can_pass_transactions(m);
         int r;
 
-        if (!has_all && !(can_promote_alone(m) && has_reached_cut(m, /* only_checked= */ true)))
+        if (passes)
+                find_waiting_queues(m);
+        else if (!has_all &&
+                 !(can_promote_alone(m) && has_reached_cut(m, /* only_checked= */ true)))
                 return 0;
         TOPICS_FOREACH(m, t)
         PAIRS_FOREACH(t, p)
-        if (!has_all && t->held_check == 0)
+        if (passes ? origin_of(t)->waits_for_transaction : !has_all && t->held_check == 0)
                 hold_drop(p);
         r = write_snapshot(m);
+        TOPICS_FOREACH(m, t)
+        if (passes && origin_of(t)->waits_for_transaction) {
+                t->is_behind = false;
+                t->held_check = 0; /* it must not be promoted */
+        }
         m->hold.has_news &= !has_all;
         drop_all(m);
         return r ?: group_settings_sync(m) ?: 1;

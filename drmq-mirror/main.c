@@ -30,6 +30,7 @@ enum {
         OPTION_PROMOTE,
         OPTION_ADOPT,
         OPTION_ACCEPT_GAPS,
+        OPTION_NO_HOLD,
         OPTION_RESTORE,
         OPTION_REPLICAS,
         OPTION_RETENTION,
@@ -78,6 +79,11 @@ static const struct option_spec options[] = {
           "accept-gaps",
           NULL,
           "go on if the source has deleted messages before they were copied",
+          NULL },
+        { OPTION_NO_HOLD,
+          "no-hold",
+          NULL,
+          "copy the progress of groups ahead of the messages, to free a full target",
           NULL },
         { OPTION_RESTORE,
           "restore",
@@ -276,6 +282,7 @@ static int parse_argv(int argc, char **argv) {
         mirror.exits_at_end = mirror.promotes || options_has(&o, 'e');
         mirror.adopts = options_has(&o, OPTION_ADOPT);
         mirror.accepts_gaps = options_has(&o, OPTION_ACCEPT_GAPS);
+        mirror.skips_hold = options_has(&o, OPTION_NO_HOLD);
         mirror.skips_schedules = options_has(&o, OPTION_WITHOUT_SCHEDULES);
         arg_progress = options_has(&o, OPTION_PROGRESS);
         mirror.is_native = after_scheme(arg_from, DRMQ_SCHEME) || after_scheme(arg_from, "unix:") ||

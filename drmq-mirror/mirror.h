@@ -108,7 +108,8 @@ struct mirrored {
         char *group_problem;   /* why a group's offsets or settings cannot be copied */
         char *earlier_problem; /* that of the previous snapshot, until this one is written */
         bool is_behind;        /* the snapshot leaves work for the next one */
-        bool has_gaps;         /* since the snapshot was taken */
+        bool waits_for_transaction;
+        bool has_gaps; /* since the snapshot was taken */
         bool needs_adoption, needs_stop, is_created, is_problem_logged, is_group_problem_logged;
         uint32_t warned[16]; /* checksums of the groups that have got a warning */
         size_t n_warned;
@@ -148,7 +149,7 @@ struct engine {
         bool has_retention, skips_schedules;
         struct patterns topics_wanted, groups_wanted;
         usec_t timeout_usec;
-        bool is_native, is_check, exits_at_end, promotes, adopts, accepts_gaps;
+        bool is_native, is_check, exits_at_end, promotes, adopts, accepts_gaps, skips_hold;
 
         struct source *source, *target;
         struct map topics;

@@ -156,9 +156,14 @@ has_run() { # VALUES QUEUE...
         DRMQ_BROKERS=$A open_transaction "$topic-next"
         chain "$topic" "$topic-next"
         wait_until has_deleted a 1 "drmq-steps.$topic"
-        mirror -e --timeout 5s
-        expect 4
-        says 'waits for an open transaction'
+        a drmq-send "$topic-other" 2 3
+        a drmq-recv "$topic-other" -g g -n 1 --take 1
+        mirror --promote --timeout 10s
+        expect 1
+        has_state mirroring
+        mirror -e
+        expect 0
+        says "topic $topic waits for an open transaction"
         fail_over
-        has_run 1 "$topic"
+        has_run '1 3' "$topic" "$topic-other"
 }

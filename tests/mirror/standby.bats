@@ -122,6 +122,42 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         patience=60 wait_until is_copied
 }
 
+@test "--no-hold frees a target that is full of jobs that the source has finished" {
+        local B=unix:$BATS_FILE_TMPDIR/small/socket disk=$BATS_FILE_TMPDIR/small
+        is_empty() { a drmqctl topics describe "$topic" --json | jq -e '.messages == 0'; }
+
+        mkdir -p "$disk"
+        mount -t tmpfs -o size=32M none "$disk" || skip "it takes root to mount a file system"
+        start_drmqd_as small --set log.segment_size=1M --set log.reserve=8M
+        a drmqctl topics create "$topic" --partitions 1 --cleanup acked --group g
+        seq -f '%0100000g' 400 | a drmq-send "$topic" --compress none
+        follow
+        patience=60 wait_until grep -q 'Cannot append.*--no-hold' log
+        a drmq-recv "$topic" -g g -e -f ''
+        patience=60 wait_until is_empty
+        seq -f '%0100000g' 50 | a drmq-send "$topic" --compress none
+        stop_followers
+        mirror -e --no-hold
+        expect 0
+        is_copied
+}
+
+@test "a target without declared groups keeps the jobs of workers that have not joined" {
+        local B=unix:$BATS_FILE_TMPDIR/old/socket
+
+        rm -rf "$(drmqd_dir old)"
+        start_drmqd_as old --set cluster.feature_level=12 --set groups.join_grace=off
+        a drmqctl topics create "$topic" --partitions 1 --cleanup acked --group billing
+        a drmq-send "$topic" 1 2 3
+        a drmq-recv "$topic" -g audit -e
+        mirror --promote
+        expect 0
+        mirror --check
+        expect 0
+        b drmqctl groups describe billing --json | jq -e '.lag == 3'
+        [ "$(b drmq-recv "$topic" -g billing -e | xargs)" = '1 2 3' ]
+}
+
 @test "a released broker can be the source, and the target if it knows mirrors" {
         local release old=unix:$BATS_FILE_TMPDIR/old/socket
 
