@@ -112,6 +112,7 @@ sub report {
         my ($lag, $is_last, $check) = @_;
         my $report = string(1, $topic) . number(2, 1) . number(3, 105 + $lag) . number(4, $lag) . number(8, $is_last);
 
+        $report .= number(9, 1); # the lag of the progress
         return decode(call(REPORT, string(1, $report . ($check ? chr(7 << 3 | 1) . $check : '')))->{2});
 }
 

@@ -130,7 +130,6 @@ static void set_up_servers(struct run *run, uint64_t seed) {
         struct broker_config c;
 
         broker_config_init(&c);
-        c.join_grace_usec = 0; /* the tests expect that finished jobs are deleted at once */
         c.auto_create = true;
         c.default_partitions = PICK(r, 1, 1, 2, 4);
         c.segment_bytes = PICK(r, 1 << 20, 1 << 20, 2 << 20);
@@ -213,6 +212,7 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 s->config.log_max_age_usec = c.log_max_age_usec;
                 s->config.request_budget_bytes = c.request_budget_bytes;
                 s->config.fetch_budget_bytes = c.fetch_budget_bytes;
+                s->config.join_grace_usec = 0; /* the checkers expect prompt deletions */
                 s->config.tail_bytes = c.tail_bytes;
                 s->config.peer_window_bytes = c.peer_window_bytes;
                 s->config.peer_whole_bytes = c.peer_whole_bytes;
