@@ -250,6 +250,7 @@ struct shard_log {
         uint64_t free_bytes;
         uint64_t admitted_bytes; /* of messages, before zero_admit() checks the free space again */
         uint64_t total_bytes;    /* 0: never looked */
+        bool has_taken_reserve;  /* for zeroed space, since the disk became full */
         bool is_paced;           /* shard_log_set_paced() */
         usec_t pace_usec;        /* the next small write does not start earlier */
         struct io_timer pace_timer;

@@ -1049,6 +1049,11 @@ static bool takes_floor(const struct shard_log *l, const struct entry *e, size_t
                !has_zeroed_room(l, /* has_messages= */ false, n, /* is_accepted= */ false);
 }
 
+/* If senders could fill the space that was zeroed for workers or the cleaner, they would use up the reserve step by step. */
+static bool takes_reserved_room(const struct shard_log *l, const struct entry *e, enum room room) {
+        return l->has_taken_reserve && room == ROOM_ORDINARY && entry_has_messages(e);
+}
+
 /* What others have in their logs already may take half of the reserve: what is behind it, and would make
  * room, is not kept away by it. */
 static bool has_room(const struct shard_log *l, const struct entry *e, size_t n, bool is_accepted) {
@@ -1086,7 +1091,7 @@ static int append(struct shard_log *l, const struct entry *e, enum room room, bo
         }
         if (entry_has_messages(e) && !has_zeroed_room(l, /* has_messages= */ true, n, is_accepted))
                 zero_admit(l, n);
-        if ((!is_accepted && takes_floor(l, e, n)) ||
+        if ((!is_accepted && (takes_floor(l, e, n) || takes_reserved_room(l, e, room))) ||
             (!has_room(l, e, n, is_accepted) && !shard_log_has_room(l, room, n))) {
                 l->wanted_bytes = MAX(l->wanted_bytes, (uint64_t) n);
                 return -ENOSPC;

@@ -159,7 +159,7 @@ static void note_space(struct shard_log *l) {
         if (!is_short(l))
                 return;
 
-        l->is_short_of_space = l->is_below_reserve = false;
+        l->is_short_of_space = l->is_below_reserve = l->has_taken_reserve = false;
         l->wanted_bytes = 0;
         trace(l->config.tracer,
               LOG_NOTICE,
@@ -233,6 +233,7 @@ static void on_zero_done(struct io_job *job, int r) {
                 return;
         }
 
+        l->has_taken_reserve |= l->is_below_reserve && takes_reserve(z);
         l->stats.n_allocated_files += z->makes && z->allocates;
         if (z->makes)
                 l->next_file = TAKE_PTR(z->made);
