@@ -95,11 +95,26 @@ status_of() {
                 [ -s out ]
         done
 
-        old drmq-snapshot create --to backup.tar.zst
-        old drmq-snapshot verify backup.tar.zst
+        # The message with a time to live has a newer format. A release that decodes it must say so, and write the archive.
+        if old drmq-snapshot create --to backup.tar.zst 2>err; then
+                old drmq-snapshot verify backup.tar.zst
+        else
+                grep 'only a newer version can verify' err
+        fi
+        drmq-snapshot verify backup.tar.zst
         old drmqctl dlq redrive billing jobs
         [ "$(old drmq-recv jobs -g billing -n 1)" = poison ]
         old continues
+}
+
+@test "the released drmq-snapshot backs up a current daemon that has needed no newer format" {
+        start_drmqd_as plain
+        use_node plain
+        seq 100 | old drmq-send numbers
+        old drmq-recv numbers -g workers -n 10
+        old drmq-snapshot create --to backup.tar.zst
+        old drmq-snapshot verify backup.tar.zst
+        stop_drmqd plain
 }
 
 @test "a program linked against the released libdrmq works with that library and with the current one" {
