@@ -140,13 +140,18 @@ static int rewrite(struct fixture *x, size_t at, size_t n, bool may_lose) {
         return r;
 }
 
-static void setup(struct fixture *x, unsigned n_segments, unsigned n_entries) {
+/* Fixtures that exchange packs need different seeds, or they draw the same pack ids. */
+static void setup_seed(struct fixture *x, uint64_t seed, unsigned n_segments, unsigned n_entries) {
         *x = (struct fixture){ 0 };
-        log_fixture_init(&x->f, 1);
+        log_fixture_init(&x->f, seed);
         ASSERT_OK(log_fixture_open(&x->f));
         for (unsigned i = 0; i < n_segments; i++)
                 write_segment(x, n_entries);
         set_rules(x, 0, 0);
+}
+
+static void setup(struct fixture *x, unsigned n_segments, unsigned n_entries) {
+        setup_seed(x, /* seed= */ 1, n_segments, n_entries);
 }
 
 static void teardown(struct fixture *x) {
@@ -487,7 +492,7 @@ TEST(a_receiver_keeps_its_packs_and_cuts_the_one_that_overlaps_them) {
         setup(&receiver, 1, 3);
         ASSERT_OK(adopt(&receiver, false));
         own = shard_log_store(receiver.f.log);
-        setup(&sender, 3, 2);
+        setup_seed(&sender, /* seed= */ 2, 3, 2);
         ASSERT_OK(adopt(&sender, false));
         set_rules(&sender, 8, 10);
         ASSERT_OK(rewrite(&sender, 1, 2, false));
@@ -560,7 +565,7 @@ TEST(a_receiver_keeps_its_own_evicted_offsets) {
         const struct store *own;
         const struct pack *sent;
 
-        setup(&sender, 1, 2);
+        setup_seed(&sender, /* seed= */ 2, 1, 2);
         setup(&receiver, 1, 2);
         set_evicted(&receiver, 2);
         ASSERT_OK(adopt(&receiver, /* may_lose= */ false));
