@@ -355,6 +355,9 @@ TEST(writers_do_not_wait_for_the_files_of_a_backup) {
         struct scene x;
 
         begin(&x, /* feature_level= */ 0);
+        /* The slow lane also zeroes space for the log. The segment that follows a split starts with
+         * only enough for about 500 jobs, so let it grow first. */
+        finish_jobs(&x, 500);
         for (unsigned i = 0; i < CLUSTER_FIXTURE_NODES; i++) {
                 x.f.servers[i].speed.background_min = x.f.servers[i].speed.background_max =
                         MSEC(1000);
