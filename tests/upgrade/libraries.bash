@@ -52,6 +52,8 @@ make_tree() { # current|released
         else
                 "$python" -m pip wheel --quiet --no-index --no-build-isolation --wheel-dir "$out" "$tree/clients/python"
                 ln -s "$built/node/node_modules" "$tree/clients/node"
+                # The package's own installation would empty the shared modules.
+                sed -i 's/"npm ci [^&]*&& /"/' "$tree/clients/node/package.json"
                 (cd "$tree/clients/node" && npm pack --silent --foreground-scripts --pack-destination "$out")
         fi
         make_exceptions
