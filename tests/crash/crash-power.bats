@@ -101,14 +101,14 @@ takes_backlog_paths() {
         seq -f '%.0f:a message that belongs to the backlog' 200000 | drmq-send "$topic" -K :
         seq -f '%.0f:a message that is sent during the read' 300000 3>&- | drmq-send "$topic" -K : 3>&- &
         load_pid=$!
-        drmq-recv "$topic" -e -f '%p %o %k %s\n' >"$dir/before"
+        drmq-recv "$topic" -e -f '%p %o %k %v\n' >"$dir/before"
         takes_backlog_paths
         power_cut
         kill -KILL "$load_pid" || true
         wait "$load_pid" || true
 
         daemon_start
-        drmq-recv "$topic" -e -f '%p %o %k %s\n' >"$dir/after"
+        drmq-recv "$topic" -e -f '%p %o %k %v\n' >"$dir/after"
         takes_backlog_paths
         [ "$(grep -c backlog "$dir/after")" -eq 200000 ]
         [ -z "$(comm -23 <(sort "$dir/before") <(sort "$dir/after"))" ]
