@@ -176,6 +176,9 @@ END
         run -0 .ci/run
         [ "${lines[-1]}" = '4 passed, 0 failed' ]
 
+        CI_REPEAT_BEFORE_SECONDS=0 run -0 .ci/run
+        [[ $output == *Summary*'NOT RUN'*'3 passed, 0 failed' ]]
+
         touch lint.broken
         run -1 .ci/run
         [ "${lines[-1]}" = '4 passed, 1 failed' ]
