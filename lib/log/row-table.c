@@ -81,6 +81,8 @@ static void set_origin(struct row_table *t,
                        struct cached_row *row) {
         const struct row_origin *last = s > e->slices ? t->origins + t->n_origins - 1 : NULL;
 
+        assert(t->origins);
+
         if (!last ||
             __builtin_sub_overflow(s->not_before_ms, last->not_before_ms, &row->not_before_ms) ||
             __builtin_sub_overflow(s->expires_at_ms, last->expires_at_ms, &row->expires_at_ms)) {
