@@ -527,6 +527,9 @@ class App:
         stop_timeout: Duration | None = 25,
     ) -> Worker:
         """Returns a worker that runs tasks in threads of this process, mainly for tests. Otherwise use drmq-tasks."""
+        for name in queues or {task.queue for task in self.tasks.values()}:
+            if name in self._known_queues():
+                self.queue(name)._serve()  # a send can come before the worker's thread has started
         source = functools.partial(self._source, queues)
         worker = TaskWorker(source, self._run, self._policy, concurrency, lease, prefetch, stop_timeout)
         worker._forwarder = Forwarder(self._outbox, self.queue) if self._outbox else None
