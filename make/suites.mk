@@ -13,6 +13,7 @@ test_environment += $(if $(SANITIZE),DRMQ_TEST_TIMEOUT=300)
 # Takes the tests and their environment; see tests/runner/README.md.
 run_tests = $(quiet)tests/runner/run.py --jobs $(TEST_JOBS) $(extra_jobs) $(TEST_FLAGS) $(test_environment) $(2) $(or $(TESTS),$(1))
 lint check-interop: export DRMQ_FILE_TIMEOUT ?= 3600
+check-upgrade: export DRMQ_FILE_TIMEOUT ?= 1800
 check-seeds check-valgrind coverage: export DRMQ_FILE_TIMEOUT ?= 14400
 fuzz: export DRMQ_FILE_TIMEOUT ?= $(if $(FUZZ_RUNS),86400,$(shell echo $$(($(FUZZ_SECONDS) + 900))))
 
@@ -194,7 +195,7 @@ without_f55be4d1 := level-9 job-libraries libraries-% setup $(without_d81e1626)
 without_14f2cf83 := level-8 moves-level-8 $(without_f55be4d1)
 without_f0783d1 := features gateway moves-gateway $(without_14f2cf83)
 upgrade_suites = $(filter-out $(patsubst %,tests/upgrade/%.bats,first-release $(without_$(1))),$(wildcard tests/upgrade/*.bats))
-check-upgrade: deps-kafka all release deps-clients build/example-node/installed
+check-upgrade: deps-kafka all release deps-clients build/bullmq/installed build/example-node/installed
 	$(call run_tests,$(sort tests/upgrade/first-release.bats@f0783d1 $(foreach r,$(RELEASES),$(addsuffix @$(r),$(call upgrade_suites,$(r))))))
 
 # Each suite runs in its own container; see tests/systemd/README.md.

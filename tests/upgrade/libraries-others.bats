@@ -3,12 +3,12 @@
 
 load libraries
 
-# The suites that have no file of their own here.
+# The suites that have no file of their own here. install.bats tests a checkout, and no program of the release.
 setup() {
         local suite
 
         for suite in "$DRMQ_RELEASE"/tests/clients/*.bats; do
-                [ -e "$BATS_TEST_DIRNAME/libraries-${suite##*/}" ] || others+=("${suite##*/}")
+                [ "${suite##*/}" = install.bats ] || [ -e "$BATS_TEST_DIRNAME/libraries-${suite##*/}" ] || others+=("${suite##*/}")
         done
 }
 

@@ -11,6 +11,8 @@ make_exceptions() {
         # RELEASES LIBRARIES FILE SCRIPT REASON
         except '*' '*' tests/clients/node.bats '/^@test "eslint/a skip' \
                 'It checks the current sources, as tests/clients/node.bats does.'
+        except '*' current clients/python/tests/test_processes.py '/unserved.status/s/== \(.*\)/in (\1, (None, "ready"))/' \
+                'It expects that the state of a job is unknown before a worker has joined. With a declared group, it is known.'
         except '@(c129406b|a4424656)' current clients/node/test/tasks.test.mts 's/JSON.parse(request)/JSON.parse(request || "{}")/' \
                 "Its proxy expects a body in every request. A worker now also reads its group's settings."
         except a4424656 current tests/clients/outbox/test_outbox.py '/^    assert schema() == golden$/d' \
@@ -46,7 +48,7 @@ make_tree() { # current|released
         tar -C "$source" --exclude={./clients/python/tests,./clients/node/test,node_modules} -c ./{clients,Makefile} | tar -C "$tree" -x
         tar -C "$DRMQ_RELEASE" -c clients/{python/tests,node/test} docs tests | tar -C "$tree" -x
         ln -s "$built"/{venv,node} "$out"
-        ln -s "$root"/build/{example-node,oidc-provider} "$tree/build"
+        ln -s "$root"/build/{bullmq,example-node,oidc-provider} "$tree/build"
         if [ "$libraries" = current ]; then
                 cp "$built"/drmq-* "$out"
         else
@@ -67,7 +69,7 @@ suites_pass() { # current|released SUITE...
         make_tree "$1"
         shift
         cd "$tree/tests/clients" || return
-        timeout 800 bats --tap "$@" >"$log" 2>&1 3>&- && grep -q '^ok' "$log" && return
+        timeout 1600 bats --tap "$@" >"$log" 2>&1 3>&- && grep -q '^ok' "$log" && return
         cat "$log"
         grep -q '^not ok' "$log" && [ "$(grep -c '^not ok' "$log")" = "$(grep -c 'failed with status 124$' "$log")" ] && return 124
         return 1

@@ -208,7 +208,8 @@ def test_children_are_replaced(start: Start) -> None:
     os.kill(int(lines("pids")[-1]), signal.SIGKILL)
     until(lambda: has_ended(lines("pids")[-1]))
     assert shop.act.send("after an idle child was killed").result(WAIT) == 1
-    assert (worker.poll(), unserved.status().state) == (None, "pending")
+    # The state is known if an earlier test has run a worker in this process, which then declares the group.
+    assert worker.poll() is None and unserved.status().state in ("pending", "ready")
 
 
 def test_errors_at_the_start(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
