@@ -140,7 +140,7 @@ enum group_throttle group_throttle_of(const struct group *g, int64_t now_ms) {
 
         /* A shard without a token requests no slot of the concurrency. */
         if (t && group_pool_room(t, now_ms) == 0)
-                return pool_n_slots(t) == 0 && (t->n_leased > 0 || group_pool_has_token(t, now_ms))
+                return pool_n_slots(t) == 0 && group_pool_has_token(t, now_ms)
                                ? THROTTLE_TOPIC_CONCURRENCY
                                : THROTTLE_TOPIC_RATE;
         if (p && group_pool_room(p, now_ms) == 0)
