@@ -207,11 +207,18 @@ has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
         drmqctl topics create "$topic-stays" --with "$topic"
         drmq-send "$topic" a
         work true
+        # These readers are slow, so the split can complete between two of their requests.
+        for _ in 1 2 3 4 5 6; do
+                ASAN_OPTIONS=detect_leaks=0 strace -o /dev/null -e inject=sendmsg,sendto,writev:delay_enter=20000 \
+                        drmqctl tasks --json | is "any(.topic == \"$topic\")"
+        done 3>&- &
+        local slow=$!
         drmqctl shards split "$(drmqctl topics describe "$topic" --json | jq '[.. | .shard? // empty][0]')" "$topic"
         drmqctl tasks --json >all 3>&- &
         lists 'length == 1'
         wait $!
         is "any(.topic == \"$topic\")" <all
+        wait "$slow"
 }
 
 @test "an id is found without the prefix of its task, before and after the first run" {

@@ -155,6 +155,22 @@ reading_init(struct reading *x, drmq_client *c, const struct run_filter *f, size
         q->limit = (uint32_t) limit;
 }
 
+/* A split can complete after the shards were chosen and before the old one responds, which then reports no move. Returns 1
+ * if a partition is now on a shard that was not asked. */
+static int has_missed_shard(drmq_client *c, const bool was_asked[static ROSTER_SHARDS_MAX]) {
+        struct topics ts;
+        int r;
+
+        r = client_ask_topics(c, /* name= */ NULL, &ts);
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < ts.n; i++)
+                for (size_t k = 0; k < ts.topics[i].n_partitions; k++)
+                        if (!was_asked[ts.topics[i].partitions[k].shard % ROSTER_SHARDS_MAX])
+                                return 1;
+        return 0;
+}
+
 static int ask_shards_once(struct reading *x, const struct run_filter *f) {
         Drmq__Proto__RunsRequest *q = &x->request;
         bool is_wanted[ROSTER_SHARDS_MAX] = {};
@@ -194,10 +210,14 @@ static int ask_shards_once(struct reading *x, const struct run_filter *f) {
                         r = client_call_to(c, q->shard, FRAME_RUNS, q, on_response, x);
         if (r == -EOPNOTSUPP)
                 client_say(c, HISTORY_LEVEL_ERROR);
-        /* Without a topic, a shard reports only a partition that has just left it. */
-        if (r < 0 || q->n_after > 0 ||
-            (q->topic[0] ? x->n_partitions >= n_partitions : x->n_partitions == 0))
+        if (r < 0 || q->n_after > 0 || (q->topic[0] && x->n_partitions >= n_partitions))
                 return r;
+        /* Without a topic, a shard reports only a partition that has just left it. */
+        if (!q->topic[0] && x->n_partitions == 0) {
+                r = has_missed_shard(c, is_wanted);
+                if (r <= 0)
+                        return r;
+        }
         client_say(c, "a partition moved during the request; try again");
         return -EAGAIN;
 }
