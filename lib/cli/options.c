@@ -12,6 +12,7 @@
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
+#include "cli/abbreviations.h"
 #include "cli/complete.h"
 #include "cli/exit-code.h"
 #include "cli/help.h"
@@ -81,7 +82,8 @@ static void add_options(struct options *o, const struct verb *verb) {
                 add_spec(o, o->program->options[i]);
         for (size_t i = 0; (verb = verbs_at(o->program, i)); i++)
                 for (size_t k = 0; verb_option_at(verb, k, &v); k++)
-                        (void) add_name(o, v.id, v.name, v.argument);
+                        if (!abbreviations_reserve(o, v.name))
+                                (void) add_name(o, v.id, v.name, v.argument);
         optind = 0; /* starts anew: getopt(3), "Notes" */
         opterr = 0;
 }
@@ -90,7 +92,7 @@ static void add_options(struct options *o, const struct verb *verb) {
 static void find_words(struct options *o) {
         int id;
 
-        while ((id = getopt_long(o->argc, o->argv, o->short_options, o->long_options, NULL)) >= 0)
+        while ((id = abbreviations_getopt(o, o->short_options)) >= 0)
                 if (id == 1 && o->n_words < ELEMENTSOF(o->words))
                         o->words[o->n_words++] = optarg;
         for (int i = optind; i < o->argc && o->n_words < ELEMENTSOF(o->words); i++)
@@ -219,7 +221,7 @@ static int next_option(struct options *o, const char **ret_value) {
         assert(ret_value);
 
         do
-                id = getopt_long(o->argc, o->argv, o->short_options + 1, o->long_options, NULL);
+                id = abbreviations_getopt(o, o->short_options + 1);
         while (skip_foreign(o, id == '?' || id == ':' ? optopt : id));
         if (id == '?' || id == ':')
                 return bad_option(o, /* is_argument_missing= */ id == ':');
