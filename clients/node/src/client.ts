@@ -69,6 +69,8 @@ export interface ScheduleOptions extends Pick<SendOptions, "key" | "priority" | 
   cron?: string;
   zone?: string;
   every?: Duration;
+  /** Skips an occurrence while the previous job is unfinished. If it is omitted, the present setting stays. */
+  noOverlap?: boolean;
   /** Counts from each occurrence. */
   expires?: Duration;
 }
@@ -181,10 +183,10 @@ export class Client {
     return sent;
   }
 
-  async schedule(topic: string, name: string, data: unknown, { cron, zone, every, ...options }: ScheduleOptions): Promise<void> {
+  async schedule(topic: string, name: string, data: unknown, { cron, zone, every, noOverlap, ...options }: ScheduleOptions): Promise<void> {
     if (isDate(options.expires)) throw new TypeError("In a schedule, expires must be a duration, which counts from each occurrence");
     const times = { cron, zone, every: every === undefined ? undefined : `${milliseconds("every", every)}ms` };
-    const body = encode({ ...this.message({ ...options, data }, {}), ...times, topic });
+    const body = encode({ ...this.message({ ...options, data }, {}), ...times, no_overlap: noOverlap, topic });
     await this.createNow(topic, this.timeout);
     await this.request({ method: "PUT", path: `/schedules/${encodeURIComponent(name)}`, body });
   }

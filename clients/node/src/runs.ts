@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // How a job appears in the log and in the history of runs: its task, its times, and the job that it came from.
 import type { Outcome } from "./job.js";
-import { PARENT_HEADER, encode } from "./values.js";
+import { PARENT_HEADER, SCHEDULE_HEADER, TASK_HEADER, encode } from "./values.js";
 import type { HeldJob } from "./worker.js";
 
 const NAME_MAX = 255;
@@ -10,6 +10,11 @@ const PLAIN_TASK = /^\{"task":("[ !#-[\]-~]{1,255}")/;
 
 /** The gateway accepts neither a zero nor half of a surrogate pair. */
 const jsonOf = (name?: string) => (name ? encode(Buffer.from(name.slice(0, NAME_MAX).replaceAll("\0", " ")).toString()) : "null");
+
+function headerJson(value: unknown): string {
+  const last: unknown = Array.isArray(value) ? value.at(-1) : value;
+  return typeof last === "string" ? jsonOf(last) : "null";
+}
 
 export function taskOf({ source, message }: HeldJob): string | undefined {
   try {
@@ -35,9 +40,12 @@ export function endOf({ route, isDeclined, snoozeMs }: Outcome): "succeeded" | "
 export function runsField(jobs: HeldJob[]): string {
   const epoch = Date.now() - performance.now();
   const runs = jobs.map((job) => {
-    const { value, due_at = null, headers: { [PARENT_HEADER]: parent } } = job.message;
-    const task = job.source.taskAttempts ? (PLAIN_TASK.exec(value ?? "")?.[1] ?? jsonOf(taskOf(job))) : "null";
-    const origin = typeof parent === "string" ? `job:${parent}` : "";
+    const { value, due_at = null, headers: { [PARENT_HEADER]: parent, [TASK_HEADER]: named, [SCHEDULE_HEADER]: schedule } } = job.message;
+    let task = job.source.taskAttempts ? (PLAIN_TASK.exec(value ?? "")?.[1] ?? jsonOf(taskOf(job))) : "null";
+    let origin = typeof parent === "string" ? `job:${parent}` : "";
+    if (task === "null") task = headerJson(named);
+    // A handler may have passed the header of its schedule on to a chained job.
+    if (task === "null" && schedule && !origin) [task, origin] = [headerJson(schedule), "schedule"];
     return `[${task},${due_at},${Math.round(epoch + job.begin)},${Math.round(job.ms * 1000)}${origin && `,${jsonOf(origin)}`}]`;
   });
   return `,"runs":[${runs.join()}]`;

@@ -12,6 +12,7 @@ export const UNSTORED = "drmq.unstored";
 export const GROUP_HEADER = "drmq-result-group";
 export const KEEP_HEADER = "drmq-keep-result-ms";
 export const PARENT_HEADER = "x-drmq-parent";
+export const TASK_HEADER = "drmq-task";
 export const SCHEDULE_HEADER = "drmq-schedule";
 export const KEEP_MS_MAX = 30 * 86_400_000;
 export const DELAY_MS_MAX = 30 * 86_400_000;

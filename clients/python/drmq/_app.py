@@ -268,7 +268,7 @@ class Task(Generic[P, R]):
 
     def schedule(
         self, name: str, *args: Any, cron: str | None = None, zone: str | None = None, every: Duration | None = None,
-        expires: Duration | None = None,
+        expires: Duration | None = None, no_overlap: bool | None = None,
     ) -> None:
         """Runs the task regularly; see `Queue.schedule`."""
         self._reject_connection()
@@ -276,7 +276,7 @@ class Task(Generic[P, R]):
         if ignored := [option for option, value in given.items() if value and option not in SCHEDULE_OPTIONS]:
             log.warning("Schedule %s ignores these options of task %s: %s", name, self.name, ", ".join(ignored))
         options = {option: given[option] for option in SCHEDULE_OPTIONS & given.keys()}
-        times = {"cron": cron, "zone": zone, "every": every}
+        times = {"cron": cron, "zone": zone, "every": every, "no_overlap": no_overlap}
         self._follow_commit(self._declare, name, self._data(args, {}), options | times)
 
     def _declare(self, name: str, data: dict[str, Any], options: dict[str, Any]) -> None:

@@ -427,15 +427,18 @@ class Queue:
     def schedule(
         self, name: str, data: Any = None, *, cron: str | None = None, zone: str | None = None,
         every: Duration | None = None, key: str | None = None, priority: int = 0, expires: Duration | None = None,
-        keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
+        keep_result: Duration | None = None, headers: Mapping[str, str] | None = None, no_overlap: bool | None = None,
     ) -> None:
-        """Adds a recurring job, or changes this queue's of that name. The same definition changes nothing."""
+        """Adds a recurring job, or changes this queue's of that name. The same definition changes nothing.
+
+        `no_overlap` skips an occurrence while the previous job is unfinished. None keeps the present setting.
+        """
         if isinstance(expires, datetime):
             raise TypeError("In a schedule, expires must be a duration, which counts from each occurrence")
         times = {"cron": cron, "zone": zone, "every": None if every is None else f"{milliseconds('every', every)}ms"}
         job = NewJob(data, key=key, priority=priority, expires=expires, keep_result=keep_result, headers=headers)
         body = message_of(job, False, self._result_group)
-        body |= {name: value for name, value in times.items() if value is not None}
+        body |= {name: value for name, value in (*times.items(), ("no_overlap", no_overlap)) if value is not None}
         self._create(again=True)
         self._request("PUT", f"/schedules/{quote(name, safe='')}", encode(body | {"topic": self.name}))
 

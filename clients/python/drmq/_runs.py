@@ -4,13 +4,24 @@
 import time
 
 from ._job import NAME_MAX, PLAIN_TASK, Job, reason_json
-from ._values import PARENT_HEADER
+from ._values import PARENT_HEADER, SCHEDULE_HEADER, TASK_HEADER
 
 
 def origin(job: Job) -> str:
     if isinstance(headers := job._message["headers"], dict) and isinstance(parent := headers.get(PARENT_HEADER), str):
         return "," + reason_json(f"job:{parent[:NAME_MAX]}")
     return ""
+
+
+def run_with_headers(job: Job, task: str, times: str) -> str:
+    """A job without a task is named by its header, or else after its schedule."""
+    if task == "null":
+        headers = job.headers
+        if name := headers.get(TASK_HEADER):
+            task = reason_json(name[:NAME_MAX])
+        elif (name := headers.get(SCHEDULE_HEADER)) and not origin(job):  # a handler may pass its headers on
+            return f'{reason_json(name[:NAME_MAX])},{times},"schedule"'
+    return f"{task},{times}{origin(job)}"
 
 
 def runs_field(jobs: list[Job], are_tasks: bool) -> str:
@@ -24,5 +35,6 @@ def runs_field(jobs: list[Job], are_tasks: bool) -> str:
             else:
                 prefix, task = "", reason_json(job.task[:NAME_MAX]) if job.task else "null"
         times = f"{int((epoch + began) * 1e3)},{int((job._ended - began) * 1e6)}" if began else "null,null"
-        runs.append(f'{task},{message.get("due_at") or "null"},{times}{origin(job) if message["headers"] else ""}')
+        times = f'{message.get("due_at") or "null"},{times}'
+        runs.append(run_with_headers(job, task, times) if message["headers"] else f"{task},{times}")
     return f',"runs":[[{"],[".join(runs)}]]'

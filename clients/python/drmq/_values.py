@@ -19,6 +19,7 @@ GROUP_HEADER = "drmq-result-group"
 KEEP_HEADER = "drmq-keep-result-ms"
 PARENT_HEADER = "x-drmq-parent"  # the libraries of 0.7 cannot pass on a header that starts with drmq-
 SCHEDULE_HEADER = "drmq-schedule"
+TASK_HEADER = "drmq-task"
 UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 KEEP_MS_MAX = DELAY_MS_MAX = 30 * UNIT_MS["d"]
 LONG_AGO_MS = 10**12  # the gateway would take a much smaller time for one in seconds
