@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "api/jobs/results.h"
 #include "api/jobs/unjoined.h"
 #include "base/map.h"
 #include "base/runs.h"
@@ -405,7 +406,9 @@ static void load_ids(struct show *s) {
         }
 }
 
-static void put_names(const struct show *s, const drmq_message *m, struct run_text task) {
+static void put_names(const struct show *s, const drmq_message *m) {
+        const struct run_name name = message_run_name(m);
+        const struct run_text task = name.is_schedule ? (struct run_text){} : name.task;
         uint64_t partition = 0, offset = 0;
         const bool has_job = dead_header_number(m, DEAD_HEADER_PARTITION, &partition) &&
                              dead_header_number(m, DEAD_HEADER_OFFSET, &offset);
@@ -458,7 +461,7 @@ static int show_letter(const drmq_message *m, void *userdata) {
         put_number(o, m, DEAD_HEADER_EXIT_STATUS);
         if (!put_header(s, m, DEAD_HEADER_STDERR))
                 return log_oom();
-        put_names(s, m, run_task_of(value, n_value));
+        put_names(s, m);
         return ++s->n_rows < SHOW_ROWS ? 0 : show_rows(s);
 }
 

@@ -21,7 +21,7 @@
 #include "base/alloc.h"
 #include "base/queue-scope.h"
 #include "base/text/job-step.h"
-#include "client/haul.h"
+#include "batch/task-name.h"
 #include "client/leaser.h"
 #include "client/once.h"
 #include "client/result-wait.h"
@@ -877,7 +877,17 @@ uint32_t operation_snoozes(const drmq_operation *op, size_t i) {
 struct run_text operation_job_id(const drmq_operation *op, size_t i) {
         if (operation_fallback(op))
                 return (struct run_text){};
-        return CONTAINER_OF(leaser_message(op->leaser, i), struct haul_item, message)->id;
+        return leaser_message(op->leaser, i)->job_id;
+}
+
+struct run_text message_job_id(const drmq_message *m) {
+        const struct consumer_message *message = (const void *) m;
+
+        return message->delivery > 0 ? message->job_id : (struct run_text){};
+}
+
+struct run_name message_run_name(const drmq_message *m) {
+        return record_run_name(&((const struct consumer_message *) m)->record);
 }
 
 int64_t message_due_ms(const drmq_message *m) {

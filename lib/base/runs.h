@@ -8,6 +8,12 @@
 #define FEATURE_LEVEL_HISTORY 12u
 #define HISTORY_LEVEL_ERROR "the history of runs needs feature level 12 (see drmqctl nodes)"
 #define RUN_TEXT_MAX 255u
+/* The header that names a job's task. */
+#define TASK_HEADER "drmq-task"
+/* The header that names a job's schedule. The names of a schedule's other headers begin with it. */
+#define SCHEDULE_HEADER "drmq-schedule"
+/* The origin of a run that has no task, and reports the name of its schedule instead. */
+#define RUN_ORIGIN_SCHEDULE "schedule"
 #define RUNS_PAGE_MAX 1000u
 /* Of times in milliseconds and durations in microseconds, so that their sums cannot overflow. */
 #define RUN_NUMBER_MAX (UINT64_C(1) << 44)
@@ -35,6 +41,12 @@ int run_text_compare(struct run_text a, struct run_text b);
 char *run_text_format(struct run_text t, char *dest, size_t size);
 /* Returns the name of the task, as it is written in the message of a job library. */
 struct run_text run_task_of(const void *value, size_t size);
+
+/* The name of a job in the journal and the history. */
+struct run_name {
+        struct run_text task;
+        bool is_schedule; /* the job has no task, and this is the name of its schedule */
+};
 
 /* A worker's report of a run. An unknown number is 0. */
 struct run_report {

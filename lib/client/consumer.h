@@ -25,6 +25,7 @@
 
 #include <stdatomic.h>
 
+#include "base/runs.h"
 #include "batch/batch.h"
 #include "client/call.h"
 
@@ -111,6 +112,7 @@ struct consumer_message {
         uint8_t priority;      /* as stored */
         bool is_limited;       /* these two: of a receive, as in GroupDelivery */
         uint32_t n_snoozes;
+        struct run_text job_id; /* only for a member or a receive */
         struct record record;
         /* For drmq_message_header(): the index of the header that it returned last (high half) and
          * that header's position in record.headers (low half). One atomic word, so that several

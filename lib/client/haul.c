@@ -161,7 +161,7 @@ static void add_ids(struct haul *h, size_t first, ProtobufCBinaryData ids) {
         h->batches = b;
         byte_reader_init(&r, memcpy(b->ids, ids.data, ids.len), ids.len);
         for (size_t i = first; i < h->n; i++) {
-                struct run_text *id = &h->items[i].id;
+                struct run_text *id = &h->items[i].message.job_id;
 
                 id->p = byte_reader_blob(&r, &id->n);
                 id->n = MIN(id->n, (size_t) RUN_TEXT_MAX);

@@ -9,7 +9,6 @@
 struct haul_item {
         struct consumer_message message;
         struct receipt receipt;
-        struct run_text id; /* of the job */
         uint32_t attempt;
         bool has_crashed, awaits_start;
         /* 0 for a message. Otherwise the offset has none that can be delivered, and this settles its lease. */

@@ -50,7 +50,9 @@ static int share_take_delivery(struct share *sh, const Drmq__Proto__GroupDeliver
         if (d->delivery > 1)
                 sh->n_losses++; /* it may have been here before */
         while (first <= d->last_offset) {
-                struct delivered run = { .delivery = d->delivery, .awaits_start = d->awaits_start };
+                struct delivered run = { .delivery = d->delivery,
+                                         .awaits_start = d->awaits_start,
+                                         .ids = { d->job_ids.data, d->job_ids.len } };
                 int r;
 
                 if (!grow(s->delivered, s->n_delivered_allocated, *n + 1))
@@ -129,6 +131,8 @@ static int share_take_batch(struct share *sh,
         /* The last one may go on in the next batch. */
         cut = runs[n - 1];
         runs[n - 1].last = MIN(cut.last, next - 1);
+        (void) delivered_ids_take(&cut.ids, runs[n - 1].last);
+        runs[n - 1].ids.n -= cut.ids.n;
         r = share_add_parcel(sh, bytes, &v, row, runs, n);
         if (r < 0) {
                 runs[n - 1] = cut;
@@ -454,6 +458,7 @@ static int fetch_send(struct sharer_fetch *f) {
         m.opens_session = !continues && !f->is_pipelined &&
                           long_poll_opens_session(&f->seat->poll, s->shares.n_nodes, &m.session);
         m.accepts_excerpts = true;
+        m.wants_ids = s->config.confirms_from > 0;
         m.wait_ms = long_poll_wait_ms(&f->seat->poll, io_now(s->io), f->seat->n_fetches - 1);
         m.max_bytes =
                 (uint32_t) (f->is_pipelined ? s->config.fetch_bytes : seat_fetch_bytes(f->seat));

@@ -61,6 +61,7 @@ struct delivered {
         uint64_t first, last;
         uint32_t delivery;
         bool awaits_start;
+        struct run_text ids; /* the rest of GroupDelivery.job_ids; a parcel has its own copy */
 };
 
 struct parcel {
@@ -367,3 +368,6 @@ int seat_pass_rows(struct seat *t, uint64_t partition_id, struct seat *next);
 void seat_return_settlings(struct seat *t);
 void seat_drop_settlings(struct seat *t);
 void sharer_extend(struct sharer *s);
+
+/* Removes the items up to @offset from @ids, a part of GroupDelivery.job_ids. Returns the id at @offset, if any. */
+struct run_text delivered_ids_take(struct run_text *ids, uint64_t offset);

@@ -155,6 +155,25 @@ static void parcel_enqueue(struct parcel *p) {
                 p->share->seat->has_priorities = true;
 }
 
+struct run_text delivered_ids_take(struct run_text *ids, uint64_t offset) {
+        while (ids->n > 0) {
+                struct run_text id = {};
+                struct byte_reader b;
+                uint64_t at;
+
+                byte_reader_init(&b, ids->p, ids->n);
+                at = byte_reader_uleb(&b);
+                id.p = byte_reader_blob(&b, &id.n);
+                if (b.failed || at > offset || id.n > RUN_TEXT_MAX)
+                        break;
+                ids->p = (const uint8_t *) ids->p + (ids->n - byte_reader_left(&b));
+                ids->n = byte_reader_left(&b);
+                if (at == offset)
+                        return id;
+        }
+        return (struct run_text){};
+}
+
 int share_add_parcel(struct share *sh,
                      struct slice bytes,
                      const struct batch_view *v,
@@ -162,8 +181,13 @@ int share_add_parcel(struct share *sh,
                      const struct delivered *runs,
                      size_t n) {
         struct sharer *s = sh->claim->sharer;
-        struct parcel *p = mem_alloc(sizeof(struct parcel) + n * sizeof(runs[0]));
+        size_t size = sizeof(struct parcel) + n * sizeof(runs[0]);
+        struct parcel *p;
+        uint8_t *ids;
 
+        for (size_t i = 0; i < n; i++)
+                size += runs[i].ids.n;
+        p = mem_alloc(size);
         if (!p)
                 return -ENOMEM;
         *p = (struct parcel){
@@ -178,6 +202,9 @@ int share_add_parcel(struct share *sh,
                 .n = n,
         };
         memcpy(p->runs, runs, n * sizeof(runs[0]));
+        ids = (uint8_t *) (p->runs + n);
+        for (size_t i = 0; i < n; ids += runs[i++].ids.n)
+                p->runs[i].ids.p = memcpy(ids, runs[i].ids.p ?: "", runs[i].ids.n);
         if (sh->n_round == 0 && list_is_empty(&sh->parcels))
                 sh->round_usec = io_now(s->io); /* there was nothing to be settled */
         else if (sh->idle_usec > 0)
@@ -269,7 +296,7 @@ static void parcel_note_taken(struct parcel *p, uint64_t first, uint64_t last) {
 /* Hands out what lies together of @first..@last, where there are messages. Return: 1 and the offset to go
  * on at; 0 the batch has no more; negative: it is bad. */
 static int parcel_take_run(struct parcel *p, uint64_t last, size_t n_max, uint64_t *ret_next) {
-        const struct delivered *run = &p->runs[p->at];
+        struct delivered *run = &p->runs[p->at];
         struct share *sh = p->share;
         struct sharer *s = sh->claim->sharer;
         struct consumer_message *m = s->messages + s->n_messages, *end = s->messages + n_max;
@@ -300,6 +327,7 @@ static int parcel_take_run(struct parcel *p, uint64_t last, size_t n_max, uint64
                 m->expires_at_ms = p->expires_at_ms;
                 m->priority = p->priority;
                 m->due_ms = p->due_ms;
+                m->job_id = delivered_ids_take(&run->ids, next);
                 atomic_init(&m->header_cursor, 0);
                 m++;
                 next++;

@@ -109,7 +109,8 @@ operation_apply_fn run_history_apply_limits, run_history_apply_reports, job_id_t
 operation_apply_fn policy_apply_keep_expiry;
 operation_apply_fn policies_enable, policy_apply_topic, policy_apply_partition, policy_apply_trim,
         policy_apply_acked, policy_apply_expire, horizons_apply, topic_configs_apply, keys_apply,
-        key_window_apply, schedule_apply, schedule_apply_status, schedule_apply_forget;
+        key_window_apply, schedule_apply, schedule_apply_status, schedule_apply_skips,
+        schedule_apply_forget;
 operation_apply_fn group_apply_join, group_apply_leave, group_apply_decide, group_apply_settle,
         group_apply_tick, group_apply_change, group_apply_pass, group_apply_hold, group_apply_index,
         group_apply_admit, group_apply_retire, group_apply_expire_ready, group_config_apply,

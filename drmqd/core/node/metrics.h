@@ -79,6 +79,7 @@ struct metrics {
         uint64_t n_job_changes[4];                    /* by the JobAction of drmq.proto */
         uint64_t n_schedules[_SCHEDULE_STATE_MAX];    /* on the shards that this node leads */
         uint64_t n_occurrences, n_missed_occurrences; /* of schedules */
+        uint64_t n_skipped_occurrences, n_skipping_schedules;
 
         uint64_t n_requests[_FRAME_TYPE_MAX]; /* [0]: of types that it does not know */
         uint64_t n_errors[_DRMQ_ERROR_MAX];

@@ -69,10 +69,14 @@ void task_metrics_add(struct task_metrics *m,
                       const struct run_key *key,
                       const struct run_record *r) {
         const struct topic_partition *tp = state_topic_partition(metadata, key->partition_id);
+        struct run_key labels = *key;
         struct task_counts *c;
 
+        /* A cluster can have far more schedules than there is room for tasks here. */
+        if (run_text_compare(r->origin, run_text_of(RUN_ORIGIN_SCHEDULE)) == 0)
+                labels.task = (struct run_text){};
         forget_deleted(m, metadata);
-        c = tp ? counts_get(m, tp->topic->partitions[0]->id, key) : &m->rest;
+        c = tp ? counts_get(m, tp->topic->partitions[0]->id, &labels) : &m->rest;
         c->n_runs[r->end]++;
         if (r->duration_usec > 0)
                 add_time(c->times, r->duration_usec);

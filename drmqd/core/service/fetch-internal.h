@@ -56,7 +56,7 @@ struct fetch {
         bool is_superseded; /* by fetches_supersede() */
         bool is_receive;    /* the member is the holder of a receiver */
         struct receive_outcome receive;
-        bool accepts_excerpts;
+        bool accepts_excerpts, wants_ids;
         bool is_uncommitted;
         bool with_envelopes;
         enum fetch_stage stage;

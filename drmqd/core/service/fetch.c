@@ -473,6 +473,10 @@ member_answer(struct fetch *f, const struct fetch_slice *rows, const struct slic
         answer.delivery = pointers;
         if (f->is_receive)
                 deliveries_add_ids(broker_find_shard(f->broker, f->receive.shard), &answer, &ids);
+        else if (f->wants_ids && deliveries_add_member_ids(f->broker, &answer, &ids) < 0) {
+                fetch_fail(f);
+                return;
+        }
         answer.n_partition =
                 fetch_member_fill_partitions(f, partitions, partition_pointers, errors);
         answer.partition = partition_pointers;
@@ -1508,6 +1512,7 @@ void handle_group_fetch(struct request *r) {
                 return;
         f->member = q->member;
         f->accepts_excerpts = q->accepts_excerpts;
+        f->wants_ids = q->wants_ids;
         f->from_leader = true;
         for (size_t i = 0; i < n * n_runs; i++) {
                 f->items[i].partition_id = le64_get(wants[i / n_runs].partition_id);

@@ -3,6 +3,7 @@
 
 #include "auth/hmac.h"
 #include "base/alloc.h"
+#include "batch/task-name.h"
 #include "base/crc32c.h"
 #include "base/text/job-result.h"
 #include "base/text/job-step.h"
@@ -161,7 +162,7 @@ void produce_keys_write_jobs(struct produce_keys *ks,
                         struct record record;
                         const struct run_text task =
                                 is_open && batch_iterator_next(&it, &record) > 0
-                                        ? run_task_of(record.value, record.value_size)
+                                        ? record_task(&record)
                                         : (struct run_text){};
 
                         while (x < end && ks->is_list && !x->has_message)

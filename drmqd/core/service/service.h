@@ -102,6 +102,10 @@ void run_reports_log(struct broker *b,
 void deliveries_add_ids(const struct shard *s,
                         Drmq__Proto__GroupFetchResponse *m,
                         struct byte_writer *w);
+/* Sets the job_ids of each delivery, which borrow from @w. Return: 0; -ENOMEM. */
+int deliveries_add_member_ids(struct broker *b,
+                              Drmq__Proto__GroupFetchResponse *m,
+                              struct byte_writer *w);
 /* Returns the id of the batch that waits for a job, or NULL if this leader knows none. */
 const char *batch_of_job(const struct shard *s, uint64_t partition_id, uint64_t offset);
 void job_calls_free(struct broker *b);

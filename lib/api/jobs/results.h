@@ -74,6 +74,9 @@ uint32_t operation_snoozes(const drmq_operation *op, size_t i);
 bool operation_is_limited(const drmq_operation *op, size_t i);
 /* After a receive: the id of job @i. */
 struct run_text operation_job_id(const drmq_operation *op, size_t i);
+/* The id of a job that a member has polled, if it has called member_set_confirms_from(). Both results borrow from @m. */
+struct run_text message_job_id(const drmq_message *m);
+struct run_name message_run_name(const drmq_message *m);
 /* When the first attempt at a leased message was due. */
 int64_t message_due_ms(const drmq_message *m);
 /* Keeps a copy of @report, to send it when @lease is settled. */

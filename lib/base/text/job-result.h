@@ -31,6 +31,8 @@
 #define RESULT_STATUS_EXPIRED "expired"
 /* The header of a schedule that gives its messages a time to live. Older nodes reject the name as reserved. */
 #define SCHEDULE_HEADER_TTL "drmq-schedule-ttl-ms"
+/* In a request, "yes" or "no" sets a schedule's no_overlap. It is not stored, and older nodes reject it too. */
+#define SCHEDULE_HEADER_NO_OVERLAP "drmq-schedule-no-overlap"
 /* Of the delays and times to live in steps and schedules. */
 #define JOB_DELAY_MS_MAX (INT64_C(100) * 365 * 24 * 60 * 60 * 1000)
 

@@ -3,11 +3,10 @@
 
 /* The stored form of a schedule's message. */
 
+#include "base/runs.h"
 #include "batch/batch.h"
 #include "state/topics/schedules.h"
 
-/* The headers that the broker adds begin with this. */
-#define SCHEDULE_HEADER "drmq-schedule"
 #define SCHEDULE_OWN_HEADERS_MAX 3u
 
 struct schedule_message {

@@ -19,6 +19,8 @@
 #define FEATURE_LEVEL_SCHEDULES 8u
 #define FEATURE_LEVEL_SCHEDULE_REPLACE 9u
 #define FEATURE_LEVEL_SCHEDULE_TTL 11u
+#define FEATURE_LEVEL_NO_OVERLAP 13u
+#define GROUP_OP_SCHEDULE_SKIPS 194
 
 #define SCHEDULES_MAX 50000u
 #define SCHEDULES_BYTES_MAX ((size_t) 16 << 20)
@@ -39,6 +41,8 @@ enum schedule_op {
         SCHEDULE_OP_RESUME = 3,
         SCHEDULE_OP_REMOVE = 4,
         SCHEDULE_OP_REPLACE = 5,
+        SCHEDULE_OP_ADD_NO_OVERLAP = 6,
+        SCHEDULE_OP_REPLACE_NO_OVERLAP = 7,
 };
 
 enum schedule_owner {
@@ -68,6 +72,7 @@ struct schedule {
         uint8_t priority;
         uint8_t *message; /* see schedule_message_decode() */
         size_t message_bytes;
+        bool no_overlap; /* an occurrence is skipped while the previous job is unfinished */
 
         bool is_paused;
         uint64_t epoch;     /* grows when the schedule is resumed, or gets other times */
@@ -84,6 +89,11 @@ struct schedule_status {
         uint64_t last_offset, n_fired, n_missed;
         int64_t missed_ms;   /* the first of the occurrences that were missed last */
         uint64_t run_offset; /* of the last message that a user asked for */
+        /* Stored apart from the rest. It is zero unless the schedule has had no_overlap. */
+        struct schedule_skips {
+                uint64_t n, n_in_row;
+                bool has_run; /* run_offset is valid even if it is 0 */
+        } skips;
         unsigned n_spans;
         struct schedule_span {
                 int64_t first_ms, last_ms;
@@ -141,3 +151,7 @@ void schedules_on_topic_gone(struct state *s);
 bool schedules_are_used(const struct state *s);
 void schedules_encode(const struct state *s, struct byte_writer *w);
 int schedules_decode(struct state *s, struct byte_reader *b);
+/* The section with no_overlap and the skips. */
+bool schedule_skips_are_used(const struct state *s);
+void schedule_skips_encode(const struct state *s, struct byte_writer *w);
+int schedule_skips_decode(struct state *s, struct byte_reader *b);

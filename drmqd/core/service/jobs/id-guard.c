@@ -60,9 +60,10 @@ static bool scope_init(struct scope *x, struct request *r, const struct id_guard
         return true;
 }
 
-/* @g is NULL if the partition has no group. */
-static bool
-is_unfinished(const struct shard *s, uint64_t partition_id, struct group *g, uint64_t offset) {
+bool job_is_unfinished(const struct shard *s,
+                       uint64_t partition_id,
+                       struct group *g,
+                       uint64_t offset) {
         const struct partition *p = state_partition(s->state, partition_id);
         const struct groups *gs = &s->state->groups;
         struct offsets *cancelled = jobs_cancelled(&gs->jobs, partition_id);
@@ -108,9 +109,9 @@ static void find_holder_in(const struct id_guard *guard,
                 n_jobs += claim->offset == r->offset;
                 claim->is_held =
                         (tp->id != claim->own_partition_id || claim->offset != claim->own_offset) &&
-                        (is_unfinished(
+                        (job_is_unfinished(
                                  s, tp->id, job_deciding_group(s, tp->id, /* group= */ 0), end) ||
-                         (other && is_unfinished(s, tp->id, other, end)));
+                         (other && job_is_unfinished(s, tp->id, other, end)));
         }
 }
 

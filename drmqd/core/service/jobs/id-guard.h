@@ -15,6 +15,7 @@
 #include "drmqd/core/conn/request.h"
 #include "state/groups/jobs/job-ids.h"
 
+struct group;
 struct proposal;
 struct shard;
 
@@ -54,3 +55,8 @@ int id_guard_note(struct proposal *p,
                   struct shard *s,
                   uint64_t topic_id,
                   const struct job_key *key);
+/* Whether the job at @offset, or its retry, is unfinished for @g, which is NULL if the partition has no group. */
+bool job_is_unfinished(const struct shard *s,
+                       uint64_t partition_id,
+                       struct group *g,
+                       uint64_t offset);

@@ -9,6 +9,7 @@
 #include "base/crc32c.h"
 #include "base/text/senders.h"
 #include "base/queue-config.h"
+#include "batch/task-name.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/mirrored.h"
@@ -261,7 +262,7 @@ find_id(struct request *r, const struct shard *s, const Drmq__Proto__JobFindRequ
 }
 
 static int visit(struct job_call *call, struct job_item *item, const struct record *record) {
-        const struct run_text task = run_task_of(record->value, record->value_size);
+        const struct run_text task = record_task(record);
 
         job_terms_parse(record, &item->terms);
         item->row.time_ms = record->timestamp_ms;

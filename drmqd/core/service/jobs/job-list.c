@@ -2,6 +2,7 @@
 /* FRAME_JOB_LIST: a page of the jobs of one partition that are in one state. */
 
 #include "base/alloc.h"
+#include "batch/task-name.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/node/core.h"
@@ -42,6 +43,7 @@ static ProtobufCBinaryData keep(uint8_t **at, const uint8_t *p, size_t n, size_t
 
 static int visit(struct job_call *call, struct job_item *item, const struct record *record) {
         Drmq__Proto__Job *row = &item->row;
+        const struct run_text task = record_task(record);
         struct letter_contents letter = {};
         struct buf *b;
         uint8_t *at;
@@ -59,13 +61,14 @@ static int visit(struct job_call *call, struct job_item *item, const struct reco
                 row->exit_status = letter.exit_status;
         }
 
-        b = buf_new(2 * JOB_PREVIEW_BYTES + MIN(letter.n_text, (size_t) FAILURE_TEXT_MAX));
+        b = buf_new(2 * JOB_PREVIEW_BYTES + task.n + MIN(letter.n_text, (size_t) FAILURE_TEXT_MAX));
         if (!b)
                 return -ENOMEM;
         at = b->data;
         row->key = keep(&at, record->key, record->key_size, JOB_PREVIEW_BYTES);
         row->value = keep(&at, record->value, record->value_size, JOB_PREVIEW_BYTES);
         row->text = keep(&at, letter.text, letter.n_text, FAILURE_TEXT_MAX);
+        row->task = keep(&at, task.p, task.n, RUN_TEXT_MAX);
         row->sent_ms = record->timestamp_ms;
         row->key_size = record->key ? (int64_t) record->key_size : -1;
         row->value_size = record->value ? (int64_t) record->value_size : -1;
@@ -136,10 +139,8 @@ static void name_job(const struct job_call *call, struct job_item *item) {
                                                          t->partitions[row->partition]->id,
                                                          row->offset)
                                            : (struct run_text){};
-        const struct run_text task = run_task_of(row->value.data, row->value.len);
         struct conn *c = call->request->conn;
 
-        row->task = (ProtobufCBinaryData){ task.n, (uint8_t *) task.p };
         /* The reader of a dead-letter topic may lack the right to read its queue. */
         if (id.n > 0 && c && filter_shows_content(c, t->partitions[0]->id))
                 row->id = (ProtobufCBinaryData){ id.n, (uint8_t *) id.p };

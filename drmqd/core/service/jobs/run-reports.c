@@ -13,6 +13,8 @@
 #define CLOCK_ERROR_MS 250u
 /* The reports share an entry with the rows. */
 #define REPORTS_BYTES_MAX ((size_t) 512 << 10)
+/* Of the ids in one response, so that its header fits a frame. */
+#define IDS_BYTES_MAX (FRAME_HEADER_BYTES_MAX / 2)
 
 struct reporting {
         struct shard *shard;
@@ -120,4 +122,28 @@ void deliveries_add_ids(const struct shard *s,
                         size = id.n > 0 ? w->size : size;
                 }
         m->job_ids = (ProtobufCBinaryData){ w->failed ? 0 : size, w->data };
+}
+
+int deliveries_add_member_ids(struct broker *b,
+                              Drmq__Proto__GroupFetchResponse *m,
+                              struct byte_writer *w) {
+        for (size_t i = 0; i < m->n_delivery; i++) {
+                Drmq__Proto__GroupDelivery *d = m->delivery[i];
+                const struct shard *s =
+                        broker_find_shard(b, broker_shard_number(b, d->partition_id));
+                const size_t start = w->size;
+
+                if (!s || s->state->groups.ids.id_bytes == 0)
+                        continue;
+                for (uint64_t at = d->first_offset; at <= d->last_offset && w->size < IDS_BYTES_MAX;
+                     at++)
+                        job_id_text_encode(
+                                w, at, job_id_text(&s->state->groups.ids, d->partition_id, at));
+                d->job_ids.len = w->size - start;
+        }
+        if (w->failed)
+                return -ENOMEM;
+        for (size_t i = 0, at = 0; at < w->size; at += m->delivery[i++]->job_ids.len)
+                m->delivery[i]->job_ids.data = w->data + at;
+        return 0;
 }
