@@ -50,7 +50,8 @@ struct drmq_client {
         struct list producers, consumers, members;
         struct list operations;
         struct id_batcher id_batcher;
-        struct map topics; /* client/topic-cache.h */
+        usec_t (*pulse)(bool is_connected); /* api/jobs/working.h */
+        struct map topics;                  /* client/topic-cache.h */
         bool is_nonblocking;
         /* The caller's loop, where it is attached to one: its sources for our loop's descriptor and
          * deadline. */

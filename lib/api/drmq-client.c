@@ -20,6 +20,7 @@
 
 #include "api/api.h"
 #include "api/changes.h"
+#include "api/jobs/working.h"
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/text/parse.h"
@@ -365,6 +366,10 @@ static void client_note_up(drmq_client *c) {
                         other->up_usec = s->polled_usec;
 }
 
+void client_set_pulse(drmq_client *c, usec_t (*pulse)(bool is_connected)) {
+        c->pulse = pulse;
+}
+
 /* Return: 1 something was handled; 0 nothing was there; negative errno, said. */
 static int client_step(drmq_client *c, usec_t wait_usec) {
         int r;
@@ -375,6 +380,11 @@ static int client_step(drmq_client *c, usec_t wait_usec) {
 
         c->shared->polled_usec = now_monotonic_usec();
         client_note_up(c);
+        if (c->pulse) {
+                const usec_t pulse_usec = c->pulse(roster_is_up(c->roster));
+
+                wait_usec = MIN(wait_usec, pulse_usec);
+        }
         c->shared->is_running = true;
         r = io_loop_run(c->shared->loop, wait_usec);
         c->shared->is_running = false;

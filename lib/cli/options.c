@@ -269,13 +269,29 @@ const char *options_variable(int id) {
         }
 }
 
+int options_export(const struct options *o, int id, const char *value) {
+        if (!*value)
+                return options_error(
+                        o, "Option --%s needs %s", o->current->name, o->current->argument);
+        if ((id == OPTION_USER || id == OPTION_TOKEN_FILE) &&
+            options_exclude(o, OPTION_USER, OPTION_TOKEN_FILE) < 0)
+                return -EINVAL;
+        if (id == OPTION_TOKEN_FILE)
+                (void) unsetenv("DRMQ_USER"); /* which would take precedence */
+        if (setenv(options_variable(id), value, /* overwrite= */ 1) < 0)
+                return log_oom();
+        have_tls = have_tls || (id >= OPTION_CA && id <= OPTION_CERT_KEY);
+        return 0;
+}
+
 int options_next(struct options *o, const char **ret_value) {
         if (o->argc > 2 && streq(o->argv[1], "--complete"))
                 return complete_print(o->program, o->argc - 1, o->argv + 1);
 
         for (;;) {
                 const char *value = "";
-                const int id = next_option(o, &value), r = id > 0 ? store(o, value) : 0;
+                const int id = next_option(o, &value);
+                int r = id > 0 ? store(o, value) : 0;
 
                 if (r < 0)
                         return r;
@@ -286,17 +302,9 @@ int options_next(struct options *o, const char **ret_value) {
                                 *ret_value = value;
                         return id;
                 }
-                if (!*value)
-                        return options_error(
-                                o, "Option --%s needs %s", o->current->name, o->current->argument);
-                if ((id == OPTION_USER || id == OPTION_TOKEN_FILE) &&
-                    options_exclude(o, OPTION_USER, OPTION_TOKEN_FILE) < 0)
-                        return -EINVAL;
-                if (id == OPTION_TOKEN_FILE)
-                        (void) unsetenv("DRMQ_USER"); /* which would take precedence */
-                if (setenv(options_variable(id), value, /* overwrite= */ 1) < 0)
-                        return log_oom();
-                have_tls = have_tls || (id >= OPTION_CA && id <= OPTION_CERT_KEY);
+                r = options_export(o, id, value);
+                if (r < 0)
+                        return r;
         }
 }
 

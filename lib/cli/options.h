@@ -108,6 +108,8 @@ bool options_have_tls(void);
 
 /* The environment variable that one of these options sets, or NULL. */
 const char *options_variable(int id);
+/* Sets that variable for the current option. Returns 0, or a negative errno after logging it. */
+int options_export(const struct options *o, int id, const char *value);
 
 struct verb;
 struct verb_group;

@@ -52,6 +52,8 @@ static int share_take_delivery(struct share *sh, const Drmq__Proto__GroupDeliver
         while (first <= d->last_offset) {
                 struct delivered run = { .delivery = d->delivery,
                                          .awaits_start = d->awaits_start,
+                                         .n_failures = d->n_failures,
+                                         .is_last_attempt = d->is_last_attempt,
                                          .ids = { d->job_ids.data, d->job_ids.len } };
                 int r;
 

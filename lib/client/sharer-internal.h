@@ -59,8 +59,8 @@ struct settling {
 
 struct delivered {
         uint64_t first, last;
-        uint32_t delivery;
-        bool awaits_start;
+        uint32_t delivery, n_failures;
+        bool awaits_start, is_last_attempt;
         struct run_text ids; /* the rest of GroupDelivery.job_ids; a parcel has its own copy */
 };
 
@@ -184,7 +184,8 @@ struct claim {
 struct taken {
         size_t at;
         struct sharer_run run;
-        bool awaits_start;
+        uint32_t n_failures;
+        bool awaits_start, is_last_attempt;
 };
 
 /* The search for an idle member, in sharer-yield.c. */
@@ -238,6 +239,8 @@ struct sharer {
         size_t n_taken_acked;        /* of them, where that is automatic */
         struct delivered *delivered; /* scratch of an answer */
         size_t n_delivered_allocated;
+        uint64_t *cancelled; /* as in the responses since the last sharer_extend() */
+        size_t n_cancelled, n_cancelled_allocated;
         struct codec_context *codec;
         struct sharer_sums sums;
         bool is_stopped, is_leaving;
@@ -367,7 +370,6 @@ int seat_pass_rows(struct seat *t, uint64_t partition_id, struct seat *next);
 /* Those that are under way go again. */
 void seat_return_settlings(struct seat *t);
 void seat_drop_settlings(struct seat *t);
-void sharer_extend(struct sharer *s);
 
 /* Removes the items up to @offset from @ids, a part of GroupDelivery.job_ids. Returns the id at @offset, if any. */
 struct run_text delivered_ids_take(struct run_text *ids, uint64_t offset);

@@ -17,6 +17,8 @@
 /* A request takes no more rows when its failure reports exceed this size. */
 #define SETTLING_HEADER_BYTES ((size_t) 32 << 10)
 
+#define CANCELLED_MAX 16384u /* jobs */
+
 static uint64_t row_n_messages(const struct settle_row *row) {
         return le64_get(row->last_offset) - le64_get(row->first_offset) + 1;
 }
@@ -238,6 +240,22 @@ static void settling_fail(struct settling *g, uint32_t code, int error, const ch
         settling_free(g);
 }
 
+static void note_cancelled(struct sharer *s, const Drmq__Proto__GroupSettleResponse *m) {
+        const size_t n = 2 * MIN(m->n_cancelled / 2, CANCELLED_MAX - s->n_cancelled / 2);
+
+        if (n == 0 || !grow(s->cancelled, s->n_cancelled_allocated, s->n_cancelled + n))
+                return; /* the next extension reports them again */
+        memcpy(s->cancelled + s->n_cancelled, m->cancelled, n * sizeof(*s->cancelled));
+        s->n_cancelled += n;
+}
+
+bool sharer_is_cancelled(const struct sharer *s, uint64_t partition_id, uint64_t offset) {
+        for (size_t i = 0; i < s->n_cancelled; i += 2)
+                if (s->cancelled[i] == partition_id && s->cancelled[i + 1] == offset)
+                        return true;
+        return false;
+}
+
 static void
 on_settled(struct session_request *q, int r, const struct frame *answer, void *userdata) {
         _cleanup_(message_freep) void *m = NULL;
@@ -276,6 +294,7 @@ on_settled(struct session_request *q, int r, const struct frame *answer, void *u
 
         if (code == DRMQ_ERROR_NONE) {
                 roster_warn(t->sharer->roster, ((Drmq__Proto__GroupSettleResponse *) m)->warning);
+                note_cancelled(t->sharer, m);
                 code = settling_take_results(g, (const void *) answer->table.data);
                 if (code == DRMQ_ERROR_NONE) {
                         seat_move_shares(t);
@@ -397,6 +416,7 @@ void seat_drop_settlings(struct seat *t) {
 }
 
 void sharer_extend(struct sharer *s) {
+        s->n_cancelled = 0;
         MAP_FOREACH(&s->shares, n) {
                 struct share *sh = CONTAINER_OF(n, struct share, by_id);
                 uint64_t first, last = 0;

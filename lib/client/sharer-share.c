@@ -282,6 +282,8 @@ static void parcel_note_taken(struct parcel *p, uint64_t first, uint64_t last) {
         s->taken[s->n_taken++] = (struct taken){
                 .at = s->n_messages,
                 .awaits_start = p->runs[p->at].awaits_start,
+                .n_failures = p->runs[p->at].n_failures,
+                .is_last_attempt = p->runs[p->at].is_last_attempt,
                 .run = {
                         .partition_id = sh->id,
                         .group_id = sh->group_id,

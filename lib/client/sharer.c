@@ -178,6 +178,7 @@ struct sharer *sharer_free(struct sharer *s) {
         codec_context_free(s->codec);
         mem_free(s->messages);
         mem_free(s->taken);
+        mem_free(s->cancelled);
         mem_free(s->delivered);
         mem_free(s->group);
         mem_free(s->name);
@@ -461,6 +462,11 @@ static const struct taken *taken_of(const struct sharer *s, size_t i) {
                         high = middle;
         }
         return s->taken + low;
+}
+
+uint32_t sharer_attempt(const struct sharer *s, size_t i, bool *ret_is_last) {
+        *ret_is_last = taken_of(s, i)->is_last_attempt;
+        return taken_of(s, i)->n_failures + 1;
 }
 
 bool sharer_awaits_start(const struct sharer *s, size_t i) {

@@ -167,6 +167,11 @@ bool sharer_has_released(const struct sharer *s);
 const struct consumer_message *sharer_message(const struct sharer *s, size_t i);
 /* Whether the start of that message must be confirmed before it runs. */
 bool sharer_awaits_start(const struct sharer *s, size_t i);
+/* Returns the number of the attempt at message @i, counted from 1. */
+uint32_t sharer_attempt(const struct sharer *s, size_t i, bool *ret_is_last);
+/* Extends all leases now. The responses name the jobs that have been cancelled. */
+void sharer_extend(struct sharer *s);
+bool sharer_is_cancelled(const struct sharer *s, uint64_t partition_id, uint64_t offset);
 /* The token of that message alone. */
 void sharer_token(const struct sharer *s, size_t i, struct sharer_run *ret);
 

@@ -33,7 +33,7 @@ struct fetch_item {
         uint64_t group_id;
         uint64_t last; /* of the run that is read from offset on */
         uint32_t n_resets, delivery, n_failures, n_snoozes;
-        bool is_limited;
+        bool is_limited, is_last_attempt;
         bool awaits_start;      /* state/groups/leases/attempts.h */
         const char *why_paused; /* the group; empty: it is not; NULL: nobody looked */
         int64_t time_ms; /* when it was begun: what is due then is sent, however long the rest takes */

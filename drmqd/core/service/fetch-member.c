@@ -484,6 +484,7 @@ bool fetch_member_item_check(struct fetch *f,
                 item->delivery = l->delivery;
                 item->n_failures = l->n_failures;
                 item->awaits_start = lease_awaits_start(l);
+                item->is_last_attempt = (uint64_t) l->n_failures + 1 >= g->settings.tries;
                 item_set_times(f, item, *ret_shard);
                 item_heed_early(item, g);
                 item->skips_empty = (*ret_shard)->state->policies.is_enabled ||
@@ -529,6 +530,7 @@ size_t fetch_member_fill_deliveries(const struct fetch *f,
                         d->n_failures = item->n_failures;
                         d->is_fair = item->is_fair;
                         d->awaits_start = item->awaits_start;
+                        d->is_last_attempt = item->is_last_attempt;
                         d->has_crashed = item->has_crashed;
                         d->n_snoozes = item->n_snoozes;
                         d->is_limited = item->is_limited;

@@ -15,6 +15,7 @@
 #include "api/jobs/results.h"
 #include "api/queues.h"
 #include "api/shards.h"
+#include "api/jobs/working.h"
 #include "base/text/plural.h"
 #include "api/topics.h"
 #include "base/alloc.h"
@@ -26,6 +27,8 @@
 #define PUSH_USEC 100u
 #define HOST_NAME_BYTES 65u
 
+#define DECLINE_LEVEL 11u
+#define CANCELLED_LEVEL 13u
 #define SNOOZE_LEVEL 12u /* FEATURE_LEVEL_SNOOZES of the broker */
 
 /* A run that has ended, and whose lease is not settled yet. */
@@ -989,9 +992,11 @@ int member_ack_run_with(drmq_member *m,
         return r;
 }
 
-/* Stores a result with its acknowledgement, or without @result confirms a start. It blocks. */
-static int
-member_report(drmq_member *m, const struct drmq_receipt *receipt, const struct job_result *result) {
+/* Stores a result with its acknowledgement, sends a nack, or without either confirms a start. It blocks. */
+static int member_report(drmq_member *m,
+                         const struct drmq_receipt *receipt,
+                         const struct job_result *result,
+                         const struct nack *nack) {
         const bool is_nonblocking = m->client->is_nonblocking;
         drmq_operation *op = NULL;
         int r;
@@ -1003,6 +1008,7 @@ member_report(drmq_member *m, const struct drmq_receipt *receipt, const struct j
                                         result,
                                         1,
                                         &op)
+            : nack ? operation_nack(m->client, receipt, 1, nack, &op)
                    : operation_confirm_start(m->client, receipt, 1, &op);
         if (r >= 0)
                 r = drmq_operation_wait(op);
@@ -1013,9 +1019,10 @@ member_report(drmq_member *m, const struct drmq_receipt *receipt, const struct j
         return r;
 }
 
-int member_complete(drmq_member *m,
-                    const struct drmq_lease *lease,
-                    const struct job_result *result) {
+static int member_finish(drmq_member *m,
+                         const struct drmq_lease *lease,
+                         const struct job_result *result,
+                         const struct nack *nack) {
         const struct sharer_run run = lease_run(lease);
         struct drmq_receipt receipt = { .lease = *lease };
         uint32_t number;
@@ -1023,9 +1030,45 @@ int member_complete(drmq_member *m,
 
         if (sharer_place(m->sharer, lease->partition_id, &number, &receipt.shard) < 0)
                 return -ESTALE;
-        r = member_report(m, &receipt, result);
+        r = member_report(m, &receipt, result, nack);
         sharer_on_settled(m->sharer, &run, r);
         return r;
+}
+
+int member_complete(drmq_member *m,
+                    const struct drmq_lease *lease,
+                    const struct job_result *result) {
+        return member_finish(m, lease, result, /* nack= */ NULL);
+}
+
+int member_decline(drmq_member *m,
+                   const struct drmq_lease *lease,
+                   usec_t delay_usec,
+                   const char *reason) {
+        const struct nack nack = { .is_declined = true,
+                                   .delay_usec = delay_usec,
+                                   .reason = reason };
+
+        if (roster_feature_level(m->client->roster) < DECLINE_LEVEL)
+                return drmq_member_release(m, lease, 1);
+        (void) take_run(m, lease, &(struct noted_run){});
+        return member_finish(m, lease, /* result= */ NULL, &nack);
+}
+
+uint32_t member_attempt(const drmq_member *m, size_t i, bool *ret_is_last) {
+        return sharer_attempt(m->sharer, i, ret_is_last);
+}
+
+int client_check_reports_cancelled(drmq_client *c) {
+        return client_check_level(c, CANCELLED_LEVEL, "notifications of cancelled jobs");
+}
+
+void member_ask_cancelled(drmq_member *m) {
+        sharer_extend(m->sharer);
+}
+
+bool member_is_cancelled(const drmq_member *m, const struct drmq_lease *lease) {
+        return sharer_is_cancelled(m->sharer, lease->partition_id, lease->offset);
 }
 
 void member_set_confirms_from(drmq_member *m, uint32_t attempt) {
@@ -1041,7 +1084,7 @@ int member_confirm_start(drmq_member *m, size_t i) {
         drmq_member_lease(m, i, &receipt.lease);
         if (sharer_place(m->sharer, receipt.lease.partition_id, &number, &receipt.shard) < 0)
                 return -ESTALE;
-        return member_report(m, &receipt, /* result= */ NULL);
+        return member_report(m, &receipt, /* result= */ NULL, /* nack= */ NULL);
 }
 
 _public_ int drmq_member_ack_with_result(drmq_member *m,

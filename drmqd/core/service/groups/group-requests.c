@@ -27,6 +27,7 @@
 #include "state/groups/leases/snoozes.h"
 #include "state/groups/positions/starts.h"
 
+#define CANCELLED_MAX 4096u /* jobs in one response */
 #define JOIN_PARTITIONS_MAX 65536u
 #define SETTLE_ROWS_MAX 65536u
 #define MEMBERS_MAX 65536u
@@ -632,6 +633,31 @@ static_assert((int) SETTLE_ACK == (int) OUTCOME_ACK &&
                       (int) SETTLE_REJECT == (int) OUTCOME_REJECT,
               "the wire has the numbers of the log");
 
+/* Fills answer->cancelled, which the caller frees. Without memory, a later extension reports the rest. */
+static void list_cancelled(const struct group_call *call,
+                           Drmq__Proto__GroupSettleResponse *answer) {
+        const struct settle_row *rows = (const void *) call->request->frame.table.data;
+        size_t n_allocated = 0;
+
+        for (size_t i = 0; i < call->n; i++) {
+                const struct group *g =
+                        rows[i].kind == SETTLE_EXTEND &&
+                                        le32_get(call->results[i].error) == DRMQ_ERROR_NONE
+                                ? groups_find_id(&call->shard->state->groups,
+                                                 le64_get(rows[i].group_id))
+                                : NULL;
+                struct offsets *marks = g ? jobs_marks(g, MARK_CANCELLED) : NULL;
+                uint64_t at = le64_get(rows[i].first_offset);
+
+                while (marks && (at = offsets_next(marks, at)) <= le64_get(rows[i].last_offset) &&
+                       answer->n_cancelled / 2 < CANCELLED_MAX &&
+                       grow(answer->cancelled, n_allocated, answer->n_cancelled + 2)) {
+                        answer->cancelled[answer->n_cancelled++] = g->partition->id;
+                        answer->cancelled[answer->n_cancelled++] = at++;
+                }
+        }
+}
+
 static void settle_on_done(struct group_ask *ask, int error, const uint8_t *results) {
         _cleanup_(group_call_freep) struct group_call *call =
                 CONTAINER_OF(ask, struct group_call, ask);
@@ -648,8 +674,10 @@ static void settle_on_done(struct group_ask *ask, int error, const uint8_t *resu
         for (size_t i = 0; i < call->n; i++)
                 if (le32_get(call->results[i].error) == _DRMQ_ERROR_MAX)
                         call->results[i].error = le32_of(result_error(results[k++]));
+        list_cancelled(call, &answer);
         request_answer(
                 call->request, &answer, call->results, call->n * sizeof(call->results[0]), NULL, 0);
+        mem_free(answer.cancelled);
 }
 
 /* Who knows its token has it: it need not be sent again, by whoever leads now. */
