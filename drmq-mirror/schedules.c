@@ -6,7 +6,9 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/text/job-result.h"
 #include "drmq-mirror/restore.h"
+#include "state/topics/schedules.h"
 
 #define ACTION(name) DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_##name
 #define SCHEDULES_USEC (4 * USEC_PER_SEC)
@@ -63,7 +65,8 @@ static bool was_altered(const Drmq__Proto__Schedule *a, const Drmq__Proto__Sched
                 return false;
         if (!streq(a->cron, b->cron) ||
             !streq(a->zone[0] ? a->zone : "UTC", b->zone[0] ? b->zone : "UTC") ||
-            a->every_ms != b->every_ms || a->priority != b->priority || a->n_header != b->n_header)
+            a->every_ms != b->every_ms || a->priority != b->priority ||
+            a->no_overlap != b->no_overlap || a->n_header != b->n_header)
                 return true;
         for (size_t i = 0; i < a->n_header; i++) {
                 const Drmq__Proto__ScheduleHeader *x = a->header[i], *y = b->header[i];
@@ -117,6 +120,9 @@ static int change(struct pair *p,
                   unsigned *n_changes) {
         _cleanup_(message_freep) Drmq__Proto__ScheduleChangeResponse *response = NULL;
         Drmq__Proto__ScheduleChangeRequest q = DRMQ__PROTO__SCHEDULE_CHANGE_REQUEST__INIT;
+        Drmq__Proto__ScheduleHeader flag = DRMQ__PROTO__SCHEDULE_HEADER__INIT;
+        Drmq__Proto__ScheduleHeader *headers[SCHEDULE_HEADERS_MAX + 1] = { &flag };
+        Drmq__Proto__Schedule copy = *x;
         struct mirrored *t = p->topic;
         struct source *target = t->mirror->target;
         int r;
@@ -129,7 +135,16 @@ static int change(struct pair *p,
                 return 0;
         q.action = action;
         q.call = io_random_u64(io_loop_io(target->loop)) | 1;
-        q.schedule = x;
+        q.schedule = &copy;
+        copy.allows_overlap = !x->no_overlap;
+        if (x->no_overlap && x->n_header <= SCHEDULE_HEADERS_MAX) {
+                flag.name = (char *) SCHEDULE_HEADER_NO_OVERLAP;
+                flag.value = (ProtobufCBinaryData){ strlen("yes"), (uint8_t *) "yes" };
+                for (size_t i = 0; i < x->n_header; i++)
+                        headers[i + 1] = x->header[i];
+                copy.header = headers;
+                copy.n_header++;
+        }
         q.mirror_epoch = t->epoch;
         r = native_call(target, ROSTER_SHARD_METADATA, FRAME_SCHEDULE_CHANGE, &q, &response);
         if (r >= 0 && action == ACTION(REMOVE))

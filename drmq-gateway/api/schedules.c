@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "api/schedule-overlap.h"
 #include "base/alloc.h"
 #include "base/text/job-result.h"
 #include "base/text/parse.h"
@@ -12,7 +13,7 @@
 #include "input/json.h"
 
 #define FIELDS_OF_ADD                                                                              \
-        "topic partition cron zone every key key_base64 value value_base64 headers priority ttl_ms"
+        "topic partition cron zone every key key_base64 value value_base64 headers priority ttl_ms no_overlap"
 
 static json_t *number_or_null(bool is_known, int64_t n) {
         return is_known ? json_integer(n) : json_null();
@@ -41,12 +42,13 @@ static int set_message(json_t *object, const struct drmq_schedule *s) {
                        ?: set_bytes(object, "value", "value_base64", s->value, s->value_size);
 }
 
-static json_t *schedule_to_json(const struct drmq_schedule_info *i) {
+static json_t *schedule_to_json(const struct drmq_schedule_info *i,
+                                const struct schedule_overlap *overlap) {
         const struct drmq_schedule *s = &i->schedule;
         const bool is_known = i->state != DRMQ_SCHEDULE_UNKNOWN;
         /* clang-format off */
         json_auto_t *json = json_pack(
-                "{ss ss sI ss? ss? so sI ss sI ss ss? so so so so so so}",
+                "{ss ss sI ss? ss? so sI ss sI ss ss? so so so so so so sb so ss?}",
                 "name", s->name,
                 "topic", s->topic,
                 "partition", (json_int_t) s->partition,
@@ -63,7 +65,10 @@ static json_t *schedule_to_json(const struct drmq_schedule_info *i) {
                 "last_offset", number_or_null(i->n_fired > 0, (int64_t) i->last_offset),
                 "fired", number_or_null(is_known, (int64_t) i->n_fired),
                 "missed", number_or_null(is_known, (int64_t) i->n_missed),
-                "missed_since", number_or_null(i->n_missed > 0, i->missed_ms));
+                "missed_since", number_or_null(i->n_missed > 0, i->missed_ms),
+                "no_overlap", overlap->no_overlap,
+                "skipped", number_or_null(is_known, (int64_t) overlap->n_skipped),
+                "unfinished_job", overlap->unfinished_job[0] ? overlap->unfinished_job : NULL);
         /* clang-format on */
 
         return json && (i->is_message_hidden || set_message(json, s) == 0) ? TAKE_PTR(json) : NULL;
@@ -71,9 +76,10 @@ static json_t *schedule_to_json(const struct drmq_schedule_info *i) {
 
 static int list_schedules(struct http_request *q, drmq_client *c) {
         const struct drmq_schedule_info *infos;
+        const struct schedule_overlap *overlaps;
         struct writer w;
         size_t n;
-        const int r = drmq_schedules_list(c, /* name= */ NULL, &infos, &n);
+        const int r = client_schedules_list(c, /* name= */ NULL, &infos, &overlaps, &n);
 
         if (r < 0)
                 return r;
@@ -82,7 +88,7 @@ static int list_schedules(struct http_request *q, drmq_client *c) {
         for (size_t i = 0; i < n; i++) {
                 if (i > 0)
                         writer_put_byte(&w, ',');
-                writer_put_tree(&w, schedule_to_json(infos + i));
+                writer_put_tree(&w, schedule_to_json(infos + i, overlaps + i));
         }
         writer_put_string(&w, "]}\n");
         return http_reply_writer(q, 200, "application/json", &w);
@@ -90,10 +96,11 @@ static int list_schedules(struct http_request *q, drmq_client *c) {
 
 static int get_schedule(struct http_request *q, drmq_client *c) {
         const struct drmq_schedule_info *info;
+        const struct schedule_overlap *overlap;
         size_t n;
-        const int r = drmq_schedules_list(c, http_param(q, "schedule"), &info, &n);
+        const int r = client_schedules_list(c, http_param(q, "schedule"), &info, &overlap, &n);
 
-        return r < 0 ? r : http_reply_json(q, 200, schedule_to_json(info));
+        return r < 0 ? r : http_reply_json(q, 200, schedule_to_json(info, overlap));
 }
 
 static int read_timing(struct http_request *q, struct drmq_schedule *s) {
@@ -112,13 +119,15 @@ static int read_timing(struct http_request *q, struct drmq_schedule *s) {
 static int declare(struct http_request *q, drmq_client *c, const struct drmq_schedule *s) {
         const int declared = drmq_schedule_declare(c, s);
         const struct drmq_schedule_info *info;
+        const struct schedule_overlap *overlap;
         json_t *json;
         size_t n;
-        const int r = declared < 0 ? declared : drmq_schedules_list(c, s->name, &info, &n);
+        const int r =
+                declared < 0 ? declared : client_schedules_list(c, s->name, &info, &overlap, &n);
 
         if (r < 0)
                 return r;
-        json = schedule_to_json(info);
+        json = schedule_to_json(info, overlap);
         (void) json_object_set_new(json, "changed", json_boolean(declared != DRMQ_DECLARED_SAME));
         return http_reply_json(q, declared == DRMQ_DECLARED_ADDED ? 201 : 200, json);
 }
@@ -129,12 +138,14 @@ static int add_schedule(struct http_request *q, drmq_client *c) {
         _cleanup_(json_message_done) struct json_message m = { .is_value_optional = true };
         struct drmq_schedule s = { .name = http_param(q, "schedule") };
         _cleanup_(mem_freep) struct drmq_header *headers = NULL;
+        bool no_overlap = false;
         const char *begin;
         char ttl[24];
         int64_t next_ms;
         int r;
 
-        if (http_json(q, FIELDS_OF_ADD) < 0 || read_timing(q, &s) < 0)
+        if (http_json(q, FIELDS_OF_ADD) < 0 || read_timing(q, &s) < 0 ||
+            http_json_bool(q, "no_overlap", &no_overlap) < 0)
                 return -EINVAL;
         begin = memchr(q->body, '{', q->body_size);
         r = json_message_parse(
@@ -153,20 +164,20 @@ static int add_schedule(struct http_request *q, drmq_client *c) {
         s.key_size = m.outgoing.key_size;
         s.value = m.outgoing.value;
         s.value_size = m.outgoing.value_size;
-        s.headers = m.outgoing.headers;
         s.n_headers = m.outgoing.n_headers;
         s.priority = m.priority;
+        s.headers = headers = new (struct drmq_header, s.n_headers + 2);
+        if (!headers)
+                return -ENOMEM;
+        for (size_t i = 0; i < s.n_headers; i++)
+                headers[i] = m.outgoing.headers[i];
+        if (json_is_boolean(json_object_get(q->json, "no_overlap")))
+                headers[s.n_headers++] = schedule_overlap_header(no_overlap);
         if (m.times.ttl_ms > 0) {
-                headers = new (struct drmq_header, s.n_headers + 1);
-                if (!headers)
-                        return -ENOMEM;
-                for (size_t i = 0; i < s.n_headers; i++)
-                        headers[i] = s.headers[i];
                 (void) snprintf(ttl, sizeof(ttl), "%" PRIi64, m.times.ttl_ms);
                 headers[s.n_headers++] = (struct drmq_header){ .name = SCHEDULE_HEADER_TTL,
                                                                .value = ttl,
                                                                .value_size = strlen(ttl) };
-                s.headers = headers;
         }
         if (streq(q->method, "PUT"))
                 return declare(q, c, &s);

@@ -4,6 +4,7 @@
 #include "api/groups/configured.h"
 #include "api/queues.h"
 #include "auth/token.h"
+#include "api/schedule-overlap.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/companions.h"
@@ -214,7 +215,7 @@ static int read_groups(struct plan *p) {
         return r;
 }
 
-static void add_schedule(struct plan *p, const struct drmq_schedule_info *info) {
+static void add_schedule(struct plan *p, const struct drmq_schedule_info *info, bool no_overlap) {
         const struct drmq_schedule *s = &info->schedule;
         const struct item *owner = items_find(&p->present, KIND_USER, info->owner, KEY_SECTION);
         const struct item *topic = items_find(&p->present, KIND_TOPIC, s->topic, KEY_SECTION);
@@ -249,6 +250,7 @@ static void add_schedule(struct plan *p, const struct drmq_schedule_info *info) 
         add_number(p, x, KEY_EVERY, s->every_usec / USEC_PER_MSEC);
         add_number(p, x, KEY_PRIORITY, s->priority);
         add_number(p, x, KEY_PAUSED, info->state == DRMQ_SCHEDULE_PAUSED);
+        add_number(p, x, KEY_NO_OVERLAP, no_overlap);
         add_number(p, x, KEY_TOMBSTONE, !s->value);
         for (unsigned i = 0, n = 0; i < s->n_headers; i++) {
                 const struct drmq_header *h = s->headers + i;
@@ -275,6 +277,7 @@ int plan_read_cluster(struct plan *p) {
                 p->wanted && (p->prunes || needs_settings || p->wanted->has_kind[KIND_USER] ||
                               p->wanted->has_kind[KIND_ACL]);
         const struct drmq_schedule_info *schedules;
+        const struct schedule_overlap *overlaps;
         const struct drmq_caller_info *caller;
         drmq_client *c = p->view->client;
         size_t n = 0;
@@ -293,7 +296,7 @@ int plan_read_cluster(struct plan *p) {
         if (r >= 0 && p->is_admin && needs_settings)
                 r = read_settings(p);
         if (r >= 0 && (needs_all || p->wanted->has_kind[KIND_SCHEDULE]))
-                r = drmq_schedules_list(c, /* name= */ NULL, &schedules, &n);
+                r = client_schedules_list(c, /* name= */ NULL, &schedules, &overlaps, &n);
         if (r < 0)
                 return connect_error(c, r, "Cannot read the cluster");
         for (size_t i = 0; i < n; i++) {
@@ -303,7 +306,7 @@ int plan_read_cluster(struct plan *p) {
                                                schedules[i].schedule.name,
                                                schedules[i].problem);
                 if (!schedules[i].is_message_hidden)
-                        add_schedule(p, schedules + i);
+                        add_schedule(p, schedules + i, overlaps[i].no_overlap);
         }
         return 0;
 }

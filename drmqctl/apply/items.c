@@ -53,6 +53,7 @@ static const struct key_def keys[] = {
         [KEY_PRIORITY] = { KIND_SCHEDULE, "priority", VALUE_COUNT, 0, SCHEDULE_PRIORITY_MAX },
         [KEY_PAUSED] = { KIND_SCHEDULE, "paused", VALUE_BOOL, .is_kept = true },
         [KEY_OWNER] = { KIND_SCHEDULE, "owner", VALUE_TEXT, .is_kept = true },
+        [KEY_NO_OVERLAP] = { KIND_SCHEDULE, "no-overlap", VALUE_BOOL },
         [KEY_KEY] = { KIND_SCHEDULE, "key", VALUE_BYTES },
         [KEY_VALUE] = { KIND_SCHEDULE, "value", VALUE_BYTES },
         [KEY_TOMBSTONE] = { KIND_SCHEDULE, "tombstone", VALUE_BOOL },

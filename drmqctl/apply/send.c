@@ -6,6 +6,7 @@
 #include "api/changes.h"
 #include "api/groups/configured.h"
 #include "api/queues.h"
+#include "api/schedule-overlap.h"
 #include "base/alloc.h"
 #include "base/text/job-result.h"
 #include "cli/connect.h"
@@ -152,7 +153,7 @@ static int send_group(const struct plan *p, const struct change *c, size_t n) {
 static int send_definition(const struct plan *p, const struct item *x) {
         const struct item *key = WANTED(p, x, KEY_KEY), *value = WANTED(p, x, KEY_VALUE), *h;
         const char *old_topic = items_data(&p->present, KIND_SCHEDULE, x->name, KEY_TOPIC);
-        struct drmq_header headers[SCHEDULE_HEADERS_MAX + 1];
+        struct drmq_header headers[SCHEDULE_HEADERS_MAX + 2];
         char ttl[24];
         struct drmq_schedule s = {
                 .name = x->name,
@@ -178,6 +179,7 @@ static int send_definition(const struct plan *p, const struct item *x) {
         if (NUMBER(p, x, KEY_TTL) > 0)
                 headers[s.n_headers++] =
                         (struct drmq_header){ SCHEDULE_HEADER_TTL, ttl, strlen(ttl) };
+        headers[s.n_headers++] = schedule_overlap_header(NUMBER(p, x, KEY_NO_OVERLAP));
         /* Declaring cannot move a schedule to another topic. */
         return (old_topic && !streq(old_topic, s.topic)
                         ? drmq_schedule_alter

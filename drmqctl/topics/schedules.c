@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "api/changes.h"
+#include "api/schedule-overlap.h"
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "base/logging.h"
@@ -17,6 +18,7 @@
 #include "state/topics/schedules.h"
 
 static bool arg_if_not_exists, arg_or_alter, arg_has_partition, arg_has_priority, arg_has_value;
+static bool arg_no_overlap, arg_overlap;
 static const char *arg_owner;
 static uint32_t arg_partition;
 static usec_t arg_ttl_usec; /* 0: not given */
@@ -111,6 +113,22 @@ static void set_ttl(struct drmq_schedule *s, usec_t usec) {
         s->n_headers = n;
 }
 
+/* Returns @s with the header for --no-overlap or its opposite. The headers are valid until the next call. */
+static struct drmq_schedule with_overlap(struct drmq_schedule s) {
+        static struct drmq_header headers[SCHEDULE_HEADERS_MAX + 2];
+
+        s.n_headers = MIN(s.n_headers, ELEMENTSOF(headers) - 1);
+        s.headers = memcpy(headers, s.headers, s.n_headers * sizeof(*headers));
+        headers[s.n_headers++] = schedule_overlap_header(arg_no_overlap);
+        return s;
+}
+
+static bool overlap_options_conflict(void) {
+        if (arg_no_overlap && arg_overlap)
+                log_error("--no-overlap and --overlap cannot be used together");
+        return arg_no_overlap && arg_overlap;
+}
+
 static int fail(const struct view *v, int r, const char *verb) {
         (void) connect_error(v->client, r, "Cannot %s the schedule", verb);
         return r == -EINVAL ? EXIT_USAGE : r;
@@ -159,9 +177,10 @@ static const char *find_difference(const struct drmq_schedule *old,
 /* Return: 0 the existing schedule is the wanted one; negative errno, logged. */
 static int check_existing(const struct view *v, int64_t *ret_next_ms) {
         const struct drmq_schedule_info *info;
+        const struct schedule_overlap *overlap;
         const char *difference;
         size_t n;
-        const int r = drmq_schedules_list(v->client, arg_schedule.name, &info, &n);
+        const int r = client_schedules_list(v->client, arg_schedule.name, &info, &overlap, &n);
 
         if (r < 0)
                 return connect_error(v->client, r, "Cannot compare with the existing schedule");
@@ -172,7 +191,9 @@ static int check_existing(const struct view *v, int64_t *ret_next_ms) {
                         arg_schedule.name,
                         info->owner,
                         info->schedule.topic);
-        difference = find_difference(&info->schedule, &arg_schedule);
+        difference = overlap->no_overlap != arg_no_overlap
+                             ? "setting of --no-overlap"
+                             : find_difference(&info->schedule, &arg_schedule);
         if (difference)
                 return log_error_errno(
                         -EEXIST,
@@ -230,8 +251,11 @@ static int show_changed(const struct view *v, const char *name) {
 static int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int64_t next_ms = 0;
+        struct drmq_schedule s;
         int r;
 
+        if (overlap_options_conflict())
+                return EXIT_USAGE;
         if (!arg_schedule.cron == (arg_schedule.every_usec == 0)) {
                 log_error("schedules add needs either --cron or --every");
                 return EXIT_USAGE;
@@ -244,11 +268,12 @@ static int schedules_add(char **args, _unused_ size_t n_args, void *userdata) {
         arg_schedule.topic = args[1];
         arg_schedule.partition = arg_has_partition ? arg_partition : DRMQ_PARTITION_ANY;
         set_ttl(&arg_schedule, arg_ttl_usec);
+        s = with_overlap(arg_schedule);
         if (arg_or_alter) {
-                r = drmq_schedule_declare(v->client, &arg_schedule);
+                r = drmq_schedule_declare(v->client, &s);
                 return r < 0 ? fail(v, r, "add") : show_changed(v, args[0]);
         }
-        r = drmq_schedule_add(v->client, &arg_schedule, &next_ms);
+        r = drmq_schedule_add(v->client, &s, &next_ms);
         if (r == -EEXIST && arg_if_not_exists)
                 return check_existing(v, &next_ms) ?: show_next(v, args[0], next_ms);
         return r < 0 ? fail(v, r, "add") : show_next(v, args[0], next_ms);
@@ -301,14 +326,19 @@ update_schedule(const struct drmq_schedule_info *old, struct drmq_schedule *ret,
         ret->topic = a->topic ?: old->schedule.topic;
         ret->partition = arg_has_partition ? arg_partition : DRMQ_PARTITION_ANY;
         complete_schedule(ret, &old->schedule);
+        if (arg_no_overlap || arg_overlap)
+                *ret = with_overlap(*ret);
         return 0;
 }
 
 static int schedules_alter(char **args, size_t n_args, void *userdata) {
         struct alteration a = { .topic = n_args > 1 ? args[1] : NULL };
         const struct view *v = userdata;
-        const int r = client_schedule_update(v->client, args[0], update_schedule, &a);
+        int r;
 
+        if (overlap_options_conflict())
+                return EXIT_USAGE;
+        r = client_schedule_update(v->client, args[0], update_schedule, &a);
         if (r < 0)
                 return a.is_reported ? r : fail(v, r, "alter");
         return show_changed(v, args[0]);
@@ -336,17 +366,21 @@ static int add_bytes(struct output *o, const void *p, size_t n) {
         return is_text || encoded ? 0 : -ENOMEM;
 }
 
-static int add_row(struct output *o, const struct drmq_schedule_info *i) {
+static int add_row(struct output *o,
+                   const struct drmq_schedule_info *i,
+                   const struct schedule_overlap *overlap) {
         const struct drmq_schedule *s = &i->schedule;
         const bool is_known = i->state != DRMQ_SCHEDULE_UNKNOWN;
         char every[FORMAT_MAX], ttl[FORMAT_MAX] = "";
         const char *label = ttl_of(s) > 0 && format_duration(ttl, ttl_of(s)) ? ", ttl " : "";
+        const char *alone = overlap->no_overlap ? ", no overlap" : "";
         _cleanup_(mem_freep) char *when =
-                s->cron ? mem_asprintf("%s %s%s%s", s->cron, s->zone ?: "UTC", label, ttl)
-                        : mem_asprintf("every %s%s%s",
+                s->cron ? mem_asprintf("%s %s%s%s%s", s->cron, s->zone ?: "UTC", label, ttl, alone)
+                        : mem_asprintf("every %s%s%s%s",
                                        format_duration(every, s->every_usec),
                                        label,
-                                       ttl);
+                                       ttl,
+                                       alone);
 
         output_text(o, s->name);
         output_text(o, s->topic);
@@ -357,7 +391,10 @@ static int add_row(struct output *o, const struct drmq_schedule_info *i) {
         output_number_if_known(o, is_known, i->n_fired);
         output_number_if_known(o, is_known, i->n_missed);
         output_text(o, i->problem);
+        output_number_if_known(o, is_known, overlap->n_skipped);
+        output_text(o, overlap->unfinished_job[0] ? overlap->unfinished_job : NULL);
 
+        output_number(o, overlap->no_overlap);
         output_text(o, s->cron);
         output_text(o, s->cron ? s->zone ?: "UTC" : NULL);
         output_number_if_known(o, !s->cron, s->every_usec);
@@ -374,30 +411,46 @@ static int add_row(struct output *o, const struct drmq_schedule_info *i) {
 
 static int schedules_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
-                { "SCHEDULE", "name", OUTPUT_TEXT },    { "TOPIC", "topic", OUTPUT_TEXT },
-                { "WHEN", "when", OUTPUT_TEXT },        { "STATE", "state", OUTPUT_TEXT },
-                { "NEXT", "next", OUTPUT_TIME },        { "LAST", "last", OUTPUT_TIME },
-                { "FIRED", "fired", OUTPUT_NUMBER },    { "MISSED", "missed", OUTPUT_NUMBER },
-                { "PROBLEM", "problem", OUTPUT_TEXT },  { NULL, "cron", OUTPUT_TEXT },
-                { NULL, "zone", OUTPUT_TEXT },          { NULL, "every_usec", OUTPUT_DURATION },
-                { NULL, "partition", OUTPUT_NUMBER },   { NULL, "priority", OUTPUT_NUMBER },
-                { NULL, "owner", OUTPUT_TEXT },         { NULL, "created", OUTPUT_TIME },
-                { NULL, "last_offset", OUTPUT_NUMBER }, { NULL, "missed_since", OUTPUT_TIME },
-                { NULL, "key", OUTPUT_TEXT },           { NULL, "key_base64", OUTPUT_TEXT },
-                { NULL, "value", OUTPUT_TEXT },         { NULL, "value_base64", OUTPUT_TEXT },
+                { "SCHEDULE", "name", OUTPUT_TEXT },
+                { "TOPIC", "topic", OUTPUT_TEXT },
+                { "WHEN", "when", OUTPUT_TEXT },
+                { "STATE", "state", OUTPUT_TEXT },
+                { "NEXT", "next", OUTPUT_TIME },
+                { "LAST", "last", OUTPUT_TIME },
+                { "FIRED", "fired", OUTPUT_NUMBER },
+                { "MISSED", "missed", OUTPUT_NUMBER },
+                { "PROBLEM", "problem", OUTPUT_TEXT },
+                { "SKIPPED", "skipped", OUTPUT_NUMBER },
+                { "UNFINISHED", "unfinished_job", OUTPUT_TEXT },
+                { NULL, "no_overlap", OUTPUT_YES_NO },
+                { NULL, "cron", OUTPUT_TEXT },
+                { NULL, "zone", OUTPUT_TEXT },
+                { NULL, "every_usec", OUTPUT_DURATION },
+                { NULL, "partition", OUTPUT_NUMBER },
+                { NULL, "priority", OUTPUT_NUMBER },
+                { NULL, "owner", OUTPUT_TEXT },
+                { NULL, "created", OUTPUT_TIME },
+                { NULL, "last_offset", OUTPUT_NUMBER },
+                { NULL, "missed_since", OUTPUT_TIME },
+                { NULL, "key", OUTPUT_TEXT },
+                { NULL, "key_base64", OUTPUT_TEXT },
+                { NULL, "value", OUTPUT_TEXT },
+                { NULL, "value_base64", OUTPUT_TEXT },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct drmq_schedule_info *infos;
+        const struct schedule_overlap *overlaps;
         const struct view *v = userdata;
         size_t n, n_unknown = 0;
-        int r = drmq_schedules_list(v->client, n_args > 0 ? args[0] : NULL, &infos, &n);
+        int r = client_schedules_list(
+                v->client, n_args > 0 ? args[0] : NULL, &infos, &overlaps, &n);
 
         if (r < 0)
                 return connect_error(v->client, r, "Cannot list the schedules");
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
                 return log_oom();
         for (size_t i = 0; i < n; i++) {
-                if (add_row(o, infos + i) < 0)
+                if (add_row(o, infos + i, overlaps + i) < 0)
                         return log_oom();
                 n_unknown += infos[i].state == DRMQ_SCHEDULE_UNKNOWN;
         }
@@ -483,6 +536,11 @@ static const struct verb_option schedule_options[] = {
           "each message expires after TIME (default never)",
           .parse = parse_option,
           .key = ARG_TTL },
+        { "no-overlap",
+          NULL,
+          "skip a time if the last job is unfinished",
+          .flag = &arg_no_overlap },
+        { "overlap", NULL, "undo --no-overlap", .flag = &arg_overlap },
         { "key", "TEXT", "key of the message", .parse = parse_option, .key = ARG_KEY },
         { "value",
           "TEXT",

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "api/changes.h"
+#include "api/schedule-overlap.h"
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
@@ -14,6 +15,7 @@
 
 struct row {
         struct drmq_schedule_info info;
+        struct schedule_overlap overlap;
         uint64_t id, partition_id, shard, version;
         bool was_asked; /* its shard's leader */
 };
@@ -103,6 +105,7 @@ static bool take_definition(struct listing *l, const Drmq__Proto__Schedule *m) {
         if (!grow(l->rows, l->n_allocated, l->n + 1))
                 return false;
         l->rows[l->n] = (struct row){ .id = m->id,
+                                      .overlap.no_overlap = m->no_overlap,
                                       .partition_id = m->partition_id,
                                       .shard = m->shard,
                                       .version = m->version };
@@ -142,6 +145,13 @@ static bool take_status(struct listing *l, const Drmq__Proto__Schedule *m) {
         row->info.n_fired = m->n_fired;
         row->info.n_missed = m->n_missed;
         row->info.missed_ms = m->missed_ms;
+        row->overlap.n_skipped = m->n_skipped;
+        if (m->unfinished_end > 0)
+                (void) snprintf(row->overlap.unfinished_job,
+                                sizeof(row->overlap.unfinished_job),
+                                "%" PRIu32 ":%" PRIu64,
+                                row->info.schedule.partition,
+                                m->unfinished_end - 1);
         return keep_text(l->client, m->problem, &row->info.problem);
 }
 
@@ -209,7 +219,18 @@ _public_ int drmq_schedules_list(drmq_client *c,
                                  const char *name,
                                  const struct drmq_schedule_info **ret,
                                  size_t *ret_n) {
+        const struct schedule_overlap *overlaps;
+
+        return client_schedules_list(c, name, ret, &overlaps, ret_n);
+}
+
+int client_schedules_list(drmq_client *c,
+                          const char *name,
+                          const struct drmq_schedule_info **ret,
+                          const struct schedule_overlap **ret_overlaps,
+                          size_t *ret_n) {
         _cleanup_(listing_done) struct listing l = { .client = c };
+        struct schedule_overlap *overlaps;
         struct drmq_schedule_info *infos;
         int r;
 
@@ -223,15 +244,19 @@ _public_ int drmq_schedules_list(drmq_client *c,
         if (r < 0)
                 return r;
         infos = client_keep(c, (l.n + 1) * sizeof(*infos));
-        if (!infos)
+        overlaps = client_keep(c, (l.n + 1) * sizeof(*overlaps));
+        if (!infos || !overlaps)
                 return client_no_memory(c);
 
         /* A row that is unknown without a reason was removed between the two requests. */
         *ret = infos;
+        *ret_overlaps = overlaps;
         *ret_n = 0;
         for (size_t i = 0; i < l.n; i++)
-                if (l.rows[i].info.state != DRMQ_SCHEDULE_UNKNOWN || l.rows[i].info.problem)
+                if (l.rows[i].info.state != DRMQ_SCHEDULE_UNKNOWN || l.rows[i].info.problem) {
+                        overlaps[*ret_n] = l.rows[i].overlap;
                         infos[(*ret_n)++] = l.rows[i].info;
+                }
         return !name || *ret_n > 0 ? 0 : not_found(c, name);
 }
 
@@ -267,6 +292,10 @@ static int send_change(drmq_client *c,
                         "A schedule cannot be declared or changed until the nodes run version 0.5.0 or later");
                 return -EOPNOTSUPP;
         }
+        if (r == -EINVAL && m->no_overlap && strstr(c->text, "are reserved"))
+                client_say(
+                        c,
+                        "A schedule without overlap needs version 0.9.0 on every node, and no other header that begins with drmq-schedule");
         if (r >= 0 && ret->is_taken) {
                 client_say(
                         c,
@@ -286,20 +315,30 @@ static ProtobufCBinaryData bytes_of(const void *p, size_t n) {
 
 static int pack_headers(drmq_client *c, const struct drmq_schedule *s, Drmq__Proto__Schedule *m) {
         m->header = client_keep(c, (s->n_headers + 1) * sizeof(void *));
-        for (; m->header && m->n_header < s->n_headers; m->n_header++) {
-                const struct drmq_header *from = s->headers + m->n_header;
+        if (!m->header)
+                return client_no_memory(c);
+        for (size_t i = 0; i < s->n_headers; i++) {
+                const struct drmq_header *from = s->headers + i;
                 Drmq__Proto__ScheduleHeader *h = client_keep(c, sizeof(*h));
 
                 assert_return(from->name, -EINVAL);
                 if (!h)
-                        break;
+                        return client_no_memory(c);
+                if (streq(from->name, SCHEDULE_HEADER_NO_OVERLAP)) {
+                        /* An older node would reject the header, although it does what "no" asks for. */
+                        m->allows_overlap = from->value && from->value_size == 2 &&
+                                            memcmp(from->value, "no", 2) == 0;
+                        m->no_overlap = !m->allows_overlap;
+                        if (m->allows_overlap)
+                                continue;
+                }
                 drmq__proto__schedule_header__init(h);
                 h->name = (char *) from->name;
                 h->has_value = from->value != NULL;
                 h->value = bytes_of(from->value, from->value_size);
-                m->header[m->n_header] = h;
+                m->header[m->n_header++] = h;
         }
-        return m->header && m->n_header == s->n_headers ? 0 : client_no_memory(c);
+        return 0;
 }
 
 /* Creates the topic if a producer would. The request that follows reports a topic that is still missing. */

@@ -119,6 +119,10 @@ static const struct operation_type schedule_rows[] = {
                 { LE64(call), LE64(id), ULEB(time_ms), ULEB(min_ms) }, .text = "remove schedule {id}" },
         [SCHEDULE_OP_REPLACE] = { FEATURE_LEVEL_SCHEDULE_REPLACE, schedule_apply, { LE64(call), LE64(id), ULEB(index) },
                 .text = "replace schedule {id}: ", .describe = text_of_schedule },
+        [SCHEDULE_OP_ADD_NO_OVERLAP] = { FEATURE_LEVEL_NO_OVERLAP, schedule_apply, { LE64(call) },
+                .text = "without overlap: ", .describe = text_of_schedule },
+        [SCHEDULE_OP_REPLACE_NO_OVERLAP] = { FEATURE_LEVEL_NO_OVERLAP, schedule_apply, { LE64(call), LE64(id), ULEB(index) },
+                .text = "replace schedule {id} without overlap: ", .describe = text_of_schedule },
 };
 static const struct operation_table schedule_operations = { schedule_rows, ELEMENTSOF(schedule_rows) };
 
@@ -340,6 +344,8 @@ static const struct operation_type group_rows[] = {
                 .text = "group {id}: {offset} is a retried dead letter", .has_result = true },
         [GROUP_OP_SCHEDULE] = { FEATURE_LEVEL_SCHEDULES, schedule_apply_status, { LE64(id) },
                 .text = "schedule {id}: ", .describe = text_of_schedule_status },
+        [GROUP_OP_SCHEDULE_SKIPS] = { FEATURE_LEVEL_NO_OVERLAP, schedule_apply_skips,
+                { LE64(id), ULEB(number), ULEB(n_more), U8(flag) }, .text = "schedule {id}: {number} skipped" },
         [GROUP_OP_UNSCHEDULE] = { FEATURE_LEVEL_SCHEDULES, schedule_apply_forget, { LE64(id) },
                 .text = "forget schedule {id}" },
         [GROUP_OP_LIMITS] = { FEATURE_LEVEL_GROUP_LIMITS, group_limits_apply, { NAME(group) },

@@ -236,6 +236,11 @@ def schedule(app):
     """The numbers are the seconds at which it was due. It may leave some out if it counts them as missed."""
     def on_line(line):
         headers = json.loads(line)["headers"]
+        if headers["drmq-schedule"] != topic:
+            alone.add(headers["drmq-schedule-time"])
+            if len(alone) > 1:
+                app.record("error 0: a schedule without overlap has fired while its job was unfinished")
+            return
         due = int(headers["drmq-schedule-time"]) // 1000
         for n in range(max(app.fed, default=due - 1) + 1, due + 1):
             app.expect(n, n - time.time() + time.monotonic())
@@ -245,6 +250,9 @@ def schedule(app):
 
     app.on_line, topic = on_line, app.topic("", 1)
     app.cluster.run("drmqctl", "schedules", "add", topic, topic, "--every", "1s",
+                    environment=app.cluster.variables("drmq.env"))
+    alone = set()  # the topic has no workers, so this schedule may fire only once
+    app.cluster.run("drmqctl", "schedules", "add", f"{topic}-alone", topic, "--every", "1s", "--no-overlap",
                     environment=app.cluster.variables("drmq.env"))
     app.start("drmq-recv", topic, "--json")
 

@@ -307,6 +307,8 @@ overwrite() {
         drmqctl cold flush
         everywhere cold-failing 'shard . cannot use the bucket'
 
+        drmqctl schedules add secret-alone secret-alone --every 1s --no-overlap
+        everywhere schedules-skipping '1 schedule keeps skipping'
         drmqctl schedules add secret secret --every 1s --value "$(printf '%2000s' x)"
         drmqctl topics alter secret --max-message-bytes 1K
         everywhere schedules-stuck '1 schedule cannot fire'

@@ -33,6 +33,20 @@ teardown_file() { stop_gateway && stop_drmqd; }
         problem 404
 }
 
+@test "no_overlap rejects a second run, and stays until it is set to false" {
+        http POST /schedules/alone -d '{"topic":"alone","every":"1h","ttl_ms":3600000,"no_overlap":true}'
+        replies 201
+        http POST /schedules/alone/run
+        replies 200
+        http POST /schedules/alone/run
+        problem 409 'job 0:0 is unfinished'
+        http PUT /schedules/alone -d '{"topic":"alone","every":"2h"}'
+        replies 200 '.no_overlap and .skipped == 0 and .unfinished_job == "0:0" and .headers == {}'
+        http PUT /schedules/alone -d '{"topic":"alone","every":"2h","no_overlap":false}'
+        replies 200 '.changed and .no_overlap == false and .unfinished_job == null'
+        http DELETE /schedules/alone
+}
+
 @test "an error names the field" {
         while IFS='|' read -r pattern fields; do
                 http POST /schedules/s -d "{\"value\":\"v\",$fields}"
@@ -44,6 +58,7 @@ zone|"topic":"t","cron":"@daily","zone":"Berlin"
 every|"topic":"t","every":"soon"
 every|"topic":"t","every":"10ms"
 priority|"topic":"t","every":"1h","priority":9
+no_overlap|"topic":"t","every":"1h","no_overlap":"yes"
 delay_ms|"topic":"t","every":"1h","delay_ms":9
 END
         http POST '/schedules/a%20b' -d '{"topic":"t","every":"1h","value":"v"}'

@@ -341,8 +341,8 @@ def queues(t: str) -> Probe:
 
 @kind
 def schedules(t: str) -> Probe:
-    sh(f"drmqctl schedules add {t} {t} --every 30d; drmqctl schedules run {t}")
-    return fields(f"schedules list {t}", "name next fired", t)
+    sh(f"drmqctl schedules add {t} {t} --every 30d --no-overlap; drmqctl schedules run {t}")
+    return fields(f"schedules list {t}", "name next fired no_overlap unfinished_job", t, "0:0")
 
 
 def mirror_late(t: str, option: str) -> None:

@@ -147,6 +147,22 @@ await test("schedules are declared", async () => {
   assert.doesNotMatch(tool("drmqctl", "schedules list"), /Berlin/);
 });
 
+await test("a schedule without overlap names its job", async () => {
+  const queue = node.queue("lonely");
+  await queue.schedule("alone", 1, { every: "1h", noOverlap: true });
+  await queue.schedule("alone", 2, { every: "1h" });
+  assert.match(tool("drmqctl", "schedules list"), /no overlap/);
+  tool("drmqctl", "schedules run alone");
+  await queue.send(3, { headers: { "drmq-task": "named" } });
+  const stop = new AbortController();
+  let left = 2;
+  await queue.work(() => void (--left === 0 && stop.abort()), { signal: stop.signal });
+  for (const name of ["alone", "named"]) assert.match(tool("drmqctl", "jobs history lonely --json"), new RegExp(`"task":"${name}"`));
+  assert.doesNotMatch(tool("drmqctl", "metrics"), /task="alone"/);
+  await queue.schedule("alone", 2, { every: "1h", noOverlap: false });
+  assert.doesNotMatch(tool("drmqctl", "schedules list"), /no overlap/);
+});
+
 await test("the next gateway of a list takes over", async () => {
   const listen = async (server: http.Server) => {
     await once(server.listen(0, "127.0.0.1"), "listening");

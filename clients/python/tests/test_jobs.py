@@ -250,6 +250,19 @@ def test_schedules_are_declared(queue: drmq.Queue) -> None:
     assert "Berlin" not in ctl("schedules list")
 
 
+def test_a_schedule_without_overlap_names_its_job(queue: drmq.Queue) -> None:
+    queue.schedule("alone", 1, every="1h", no_overlap=True)
+    queue.schedule("alone", 2, every="1h")
+    assert "no overlap" in ctl("schedules list")
+    ctl("schedules run alone")
+    queue.send(3, headers={"drmq-task": "named"})
+    with queue.worker(lambda job: None):
+        until(lambda: all(f'"task":"{name}"' in ctl("jobs history q --json") for name in ("alone", "named")))
+    assert 'task="alone"' not in ctl("metrics")
+    queue.schedule("alone", 2, every="1h", no_overlap=False)
+    assert "no overlap" not in ctl("schedules list")
+
+
 def test_the_next_gateway_of_a_list_takes_over(drmq_node: TemporaryNode) -> None:
     with socket.socket() as refusing, socket.create_server(("127.0.0.1", 0)) as silent:
         refusing.bind(("127.0.0.1", 0))

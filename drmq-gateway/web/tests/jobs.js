@@ -79,6 +79,11 @@ await scenario("topics", async (page) => {
   await fitsPhone(page, "schedules");
   await act(page, entry(page, "nightly"), "Remove");
   await shows(page.getByRole("main"), /No schedules/);
+  await button(page, "Add schedule").click();
+  for (const [name, value] of Object.entries({ name: "alone", topic: "mail", when: "1d", value: "report" })) await dialog.locator(`[name=${name}]`).fill(value);
+  await dialog.getByLabel("If the previous job").selectOption("skip");
+  await button(dialog, "Add schedule").click();
+  await shows(entry(page, "alone"), /no overlap/);
 
   assert.equal(await shell("drmq-recv mail -g readers --single -e | tail -n 1"), "report");
   await go(page, "groups/readers");

@@ -286,6 +286,7 @@ static void check_speed(const struct broker *b, struct problem_list *l) {
 static void check_schedules(const struct broker *b, struct problem_list *l) {
         const uint64_t n = b->metrics.n_schedules[SCHEDULE_BLOCKED] +
                            b->metrics.n_schedules[SCHEDULE_SUSPENDED];
+        const uint64_t n_skipping = b->metrics.n_skipping_schedules;
 
         if (n > 0)
                 problem_add(l,
@@ -295,6 +296,15 @@ static void check_schedules(const struct broker *b, struct problem_list *l) {
                             "%" PRIu64 " schedule%s cannot fire",
                             n,
                             n == 1 ? "" : "s");
+        if (n_skipping > 0)
+                problem_add(l,
+                            PROBLEM_SCHEDULES_SKIPPING,
+                            b->shard_config.node_id,
+                            PROBLEM_NO_SHARD,
+                            "%" PRIu64
+                            " %s skipping occurrences, because the previous job is unfinished",
+                            n_skipping,
+                            n_skipping == 1 ? "schedule keeps" : "schedules keep");
 }
 
 static void check_redrives(const struct broker *b, struct problem_list *l) {

@@ -29,4 +29,10 @@ void report_schedules(struct exposition *e, const struct broker *b) {
                           "counter",
                           "Occurrences of schedules that this node has counted as missed.");
         exposition_number(e, NULL, 0, b->metrics.n_missed_occurrences);
+        exposition_family(
+                e,
+                "drmq_schedule_skipped_total",
+                "counter",
+                "Occurrences that this node has skipped because the previous job was unfinished.");
+        exposition_number(e, NULL, 0, b->metrics.n_skipped_occurrences);
 }

@@ -165,12 +165,14 @@ int schedule_read(struct byte_reader *b, struct schedule **ret) {
         return 0;
 }
 
-/* @replace: NULL, or the operation that names the schedule to be replaced.
+/* @op is NULL for a checkpoint.
  * Return: 1 it was added; 0 it breaks I1, or its name or id is taken; -EBADMSG; -ENOMEM. */
-static int add_schedule(struct state *s,
-                        struct byte_reader *b,
-                        uint64_t index,
-                        const struct operation *replace) {
+static int
+add_schedule(struct state *s, struct byte_reader *b, uint64_t index, const struct operation *op) {
+        const struct operation *replace = op && (op->code == SCHEDULE_OP_REPLACE ||
+                                                 op->code == SCHEDULE_OP_REPLACE_NO_OVERLAP)
+                                                  ? op
+                                                  : NULL;
         const struct schedule *old = replace ? schedule_find_id(s, replace->id) : NULL;
         _cleanup_(schedule_freep) struct schedule *x = NULL;
         struct schedules *ss = &s->schedules;
@@ -188,6 +190,7 @@ static int add_schedule(struct state *s,
         if (old)
                 schedule_remove(ss, (struct schedule *) old);
         x->changed_index = index;
+        x->no_overlap = op && op->code >= SCHEDULE_OP_ADD_NO_OVERLAP;
         (void) map_insert(&ss->by_name, x->name, &x->by_name, NULL);
         (void) map_insert(&ss->by_id, &x->id, &x->by_id, NULL);
         list_append(&ss->by_change, &x->by_change);
@@ -203,7 +206,7 @@ static void write_op(struct byte_writer *w, enum schedule_op op, uint64_t call) 
 }
 
 void schedule_write_add(struct byte_writer *w, uint64_t call, const struct schedule *x) {
-        write_op(w, SCHEDULE_OP_ADD, call);
+        write_op(w, x->no_overlap ? SCHEDULE_OP_ADD_NO_OVERLAP : SCHEDULE_OP_ADD, call);
         write_schedule(w, x);
 }
 
@@ -211,7 +214,7 @@ void schedule_write_replace(struct byte_writer *w,
                             uint64_t call,
                             const struct schedule *old,
                             const struct schedule *x) {
-        write_op(w, SCHEDULE_OP_REPLACE, call);
+        write_op(w, x->no_overlap ? SCHEDULE_OP_REPLACE_NO_OVERLAP : SCHEDULE_OP_REPLACE, call);
         byte_writer_le64(w, old->id);
         byte_writer_uleb(w, old->changed_index);
         write_schedule(w, x);
@@ -254,10 +257,9 @@ static int apply_change(struct state *s, const struct operation *op) {
 }
 
 int schedule_apply(struct state *s, struct operation *op) {
-        const int r = op->code == SCHEDULE_OP_ADD
-                              ? add_schedule(s, op->rest, s->index, /* replace= */ NULL)
-                      : op->code == SCHEDULE_OP_REPLACE ? add_schedule(s, op->rest, s->index, op)
-                                                        : apply_change(s, op);
+        const int r = op->code == SCHEDULE_OP_ADD || op->code >= SCHEDULE_OP_REPLACE
+                              ? add_schedule(s, op->rest, s->index, op)
+                              : apply_change(s, op);
 
         return r > 0 && op->call != 0 ? state_apply_call(s, op) : MIN(r, 0);
 }
@@ -286,6 +288,17 @@ static void write_status(struct byte_writer *w, uint64_t id, const struct schedu
         }
 }
 
+static bool has_skips(const struct schedule_status *t) {
+        return t->skips.n > 0 || t->skips.has_run;
+}
+
+static void write_skips(struct byte_writer *w, uint64_t id, const struct schedule_skips *skips) {
+        byte_writer_le64(w, id);
+        byte_writer_uleb(w, skips->n);
+        byte_writer_uleb(w, skips->n_in_row);
+        byte_writer_u8(w, skips->has_run);
+}
+
 void schedule_write_status(struct byte_writer *w,
                            uint64_t id,
                            const struct schedule_status *status) {
@@ -295,6 +308,11 @@ void schedule_write_status(struct byte_writer *w,
                 write_status(w, id, status);
         else
                 byte_writer_le64(w, id);
+        if (status && has_skips(status)) {
+                byte_writer_u8(w, 0);
+                byte_writer_u8(w, GROUP_OP_SCHEDULE_SKIPS);
+                write_skips(w, id, &status->skips);
+        }
 }
 
 int schedule_read_status(struct byte_reader *b, struct schedule_status *ret) {
@@ -341,6 +359,15 @@ int schedule_apply_status(struct state *s, struct operation *op) {
         return 0;
 }
 
+int schedule_apply_skips(struct state *s, struct operation *op) {
+        struct schedule_status *t = (struct schedule_status *) schedule_status_find(s, op->id);
+
+        if (!t || op->n_more > op->number)
+                return -EBADMSG;
+        t->skips = (struct schedule_skips){ op->number, op->n_more, op->flag != 0 };
+        return 0;
+}
+
 int schedule_apply_forget(struct state *s, struct operation *op) {
         struct map_node *n = map_find(&s->schedules.progress, &op->id);
 
@@ -377,7 +404,7 @@ int schedules_decode(struct state *s, struct byte_reader *b) {
         for (uint64_t i = 0; i < n; i++) {
                 const uint64_t index = byte_reader_uleb(b);
 
-                r = index < previous ? 0 : add_schedule(s, b, index, /* replace= */ NULL);
+                r = index < previous ? 0 : add_schedule(s, b, index, /* op= */ NULL);
                 if (r <= 0)
                         return r < 0 ? r : -EBADMSG;
                 previous = index;
@@ -386,4 +413,48 @@ int schedules_decode(struct state *s, struct byte_reader *b) {
         for (uint64_t i = 0; r >= 0 && i < n; i++)
                 r = operation_restore(s, group_operations.rows + GROUP_OP_SCHEDULE, b);
         return r < 0 ? r : s->schedules.progress.n_nodes == n ? 0 : -EBADMSG;
+}
+
+static uint64_t count_no_overlap(const struct state *s) {
+        uint64_t n = 0;
+
+        LIST_FOREACH(&s->schedules.by_change, x, struct schedule, by_change)
+                n += x->no_overlap;
+        return n;
+}
+
+bool schedule_skips_are_used(const struct state *s) {
+        MAP_FOREACH(&s->schedules.progress, n)
+                if (has_skips(&CONTAINER_OF(n, struct schedule_progress, by_id)->status))
+                        return true;
+        return count_no_overlap(s) > 0;
+}
+
+void schedule_skips_encode(const struct state *s, struct byte_writer *w) {
+        byte_writer_uleb(w, count_no_overlap(s));
+        LIST_FOREACH(&s->schedules.by_change, x, struct schedule, by_change)
+                if (x->no_overlap)
+                        byte_writer_le64(w, x->id);
+        MAP_FOREACH(&s->schedules.progress, n) {
+                const struct schedule_progress *p =
+                        CONTAINER_OF(n, struct schedule_progress, by_id);
+
+                if (has_skips(&p->status))
+                        write_skips(w, p->id, &p->status.skips);
+        }
+}
+
+int schedule_skips_decode(struct state *s, struct byte_reader *b) {
+        int r = 0;
+
+        for (uint64_t n = byte_reader_uleb(b); n > 0; n--) {
+                struct schedule *x = (struct schedule *) schedule_find_id(s, byte_reader_le64(b));
+
+                if (!x || x->no_overlap)
+                        return -EBADMSG;
+                x->no_overlap = true;
+        }
+        while (r >= 0 && byte_reader_left(b) > 0)
+                r = operation_restore(s, group_operations.rows + GROUP_OP_SCHEDULE_SKIPS, b);
+        return r;
 }

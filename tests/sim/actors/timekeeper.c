@@ -23,11 +23,10 @@ static char *const topic_name = (char *) "scheduled";
 static const struct {
         const char *name, *cron;
         int64_t every_ms;
+        bool no_overlap; /* the topic has no workers, so only one occurrence may fire */
 } definitions[] = {
-        { "0", "", 1000 },
-        { "1", "", 1700 },
-        { "2", "", 7000 },
-        { "3", "* * * * *", 60000 },
+        { "0", "", 1000, false },           { "1", "", 1700, false }, { "2", "", 7000, false },
+        { "3", "* * * * *", 60000, false }, { "4", "", 1300, true },
 };
 #define N_SCHEDULES ELEMENTSOF(definitions)
 
@@ -87,6 +86,11 @@ static void check_record(struct sim_timekeeper *k, const struct record *record) 
         h = k->histories + i;
         sim_checked(k->all->verdict, "repeated");
         sim_checked(k->all->verdict, "skipped");
+        if (definitions[i].no_overlap && h->n_fired > 0)
+                sim_violation(k->all->verdict,
+                              "repeated",
+                              "schedule %" PRIi64 " fired while its previous job was unfinished",
+                              i);
         for (size_t j = 0; j < h->n_fired; j++)
                 if (h->times[j] == ms)
                         sim_violation(k->all->verdict,
@@ -148,7 +152,10 @@ static void compare(struct sim_timekeeper *k, const Drmq__Proto__SchedulesRespon
                               k->n_runs_found);
         for (size_t i = 0; i < N_SCHEDULES; i++)
                 if (i >= m->n_schedule || m->schedule[i]->n_fired != k->histories[i].n_fired ||
-                    m->schedule[i]->n_missed != k->histories[i].n_missed)
+                    /* No message reports the occurrences that were missed before a skipped one. */
+                    (definitions[i].no_overlap && m->schedule[i]->n_skipped > 0
+                             ? m->schedule[i]->n_missed < k->histories[i].n_missed
+                             : m->schedule[i]->n_missed != k->histories[i].n_missed))
                         sim_violation(k->all->verdict,
                                       "skipped",
                                       "the status of schedule %zu differs from its messages",
@@ -261,6 +268,8 @@ static void look_up(struct sim_timekeeper *k) {
 static void change(struct sim_timekeeper *k, Drmq__Proto__ScheduleAction action) {
         Drmq__Proto__ScheduleChangeRequest m = DRMQ__PROTO__SCHEDULE_CHANGE_REQUEST__INIT;
         Drmq__Proto__Schedule s = DRMQ__PROTO__SCHEDULE__INIT;
+        Drmq__Proto__ScheduleHeader flag = DRMQ__PROTO__SCHEDULE_HEADER__INIT,
+                                    *headers[] = { &flag };
 
         s.name = (char *) definitions[k->index].name;
         s.id = (uint64_t) ADD << 32 | k->index;
@@ -270,6 +279,10 @@ static void change(struct sim_timekeeper *k, Drmq__Proto__ScheduleAction action)
         s.zone = (char *) (s.cron[0] ? "Europe/Berlin" : "");
         s.every_ms = s.cron[0] ? 0 : (uint64_t) definitions[k->index].every_ms;
         s.priority = k->index % 2;
+        flag.name = (char *) "drmq-schedule-no-overlap";
+        flag.value = (ProtobufCBinaryData){ strlen("yes"), (uint8_t *) "yes" };
+        s.header = headers;
+        s.n_header = definitions[k->index].no_overlap;
         m.action = action;
         m.call = (uint64_t) k->stage << 32 | (k->stage == RUN ? k->n_runs : k->index);
         m.schedule = &s;

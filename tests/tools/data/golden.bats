@@ -849,6 +849,18 @@ serves_store() { # NODE
         jq -e '[.state, .cron, .value, .owner] == ["paused", "@daily", "new", "ann"]' <<<"$output"
 }
 
+@test "schedules without overlap are read from a log and from a checkpoint" {
+        for how in killed stopped; do
+                mkdir "$(drmqd_dir alone-$how)"
+                tar -C "$(drmqd_dir alone-$how)" -xzf "$golden/no-overlap/$how.tar.gz"
+                drmqctl log dump "$(drmqd_dir alone-$how)/data" | grep ': 2 skipped'
+                start_drmqd_as alone-$how
+                run drmqctl -b "unix:$(drmqd_dir alone-$how)/socket" schedules list --json
+                stop_drmqd alone-$how
+                jq -se 'map([.no_overlap, .fired, .skipped >= 2]) == [[true, 0, false], [true, 1, true]]' <<<"$output"
+        done
+}
+
 @test "a directory with schedules is read" {
         local data socket
         data=$(drmqd_dir schedules)/data

@@ -8,7 +8,7 @@ export function AddScheduleButton({ onDone }: { onDone: () => void }) {
     const when = field("when").trim();
     const isInterval = /^(every\s+)?\d[\d.]*\s*[a-z]/i.test(when);
     const timing = isInterval ? { every: when.replace(/^every\s+/i, "") } : { cron: when, zone: field("zone").trim() };
-    return addSchedule(field("name").trim(), { topic: field("topic").trim(), value: field("value"), ...timing });
+    return addSchedule(field("name").trim(), { topic: field("topic").trim(), value: field("value"), no_overlap: field("overlap") === "skip", ...timing });
   }
 
   return (
@@ -26,6 +26,12 @@ export function AddScheduleButton({ onDone }: { onDone: () => void }) {
       </Field>
       <Field label="Time zone" hint="For a cron expression">
         <input name="zone" required defaultValue="UTC" />
+      </Field>
+      <Field label="If the previous job is unfinished">
+        <select name="overlap">
+          <option value="allow">Add another job</option>
+          <option value="skip">Skip the occurrence</option>
+        </select>
       </Field>
       <Field label="Value">
         <textarea name="value" rows={3} />

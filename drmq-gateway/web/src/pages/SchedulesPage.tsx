@@ -32,6 +32,9 @@ export function SchedulesPage() {
           s.last !== null && `last ${dateTime(s.last)}`,
           s.fired !== null && `fired ${plural(s.fired, "time")}`,
           !!s.missed && `missed ${count(s.missed)}`,
+          !!s.no_overlap && "no overlap",
+          !!s.skipped && `skipped ${count(s.skipped)}`,
+          !!s.unfinished_job && `job ${s.unfinished_job} is unfinished`,
         ]}
         problem={s.problem}
         actions={

@@ -358,11 +358,21 @@ sync_schedules(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorP
                 t.last_offset = want->last_offset;
                 t.n_fired = want->n_fired;
                 t.n_missed = want->n_missed;
+                if (broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_NO_OVERLAP) {
+                        t.skips.n = want->n_skipped;
+                        t.skips.n_in_row = MIN(want->n_skipped_in_row, want->n_skipped);
+                        if (want->run_end > 0 &&
+                            want->run_end <= broker_stable_offset(b, s->partition_id)) {
+                                t.skips.has_run = true;
+                                t.run_offset = want->run_end - 1;
+                        }
+                }
                 t.is_unbroken = false;
                 t.n_spans = t.last_ms > 0;
                 t.spans[0] = (struct schedule_span){ t.last_ms, t.last_ms };
                 if (t.next_ms != old.next_ms || t.n_fired != old.n_fired ||
-                    t.n_missed != old.n_missed)
+                    t.n_missed != old.n_missed || t.skips.n != old.skips.n ||
+                    t.skips.has_run != old.skips.has_run || t.run_offset != old.run_offset)
                         schedule_write_status(w, s->id, &t);
         }
 }

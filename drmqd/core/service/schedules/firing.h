@@ -9,6 +9,7 @@ enum firing_kind {
         FIRING_OCCURRENCE, /* a message for status.last_ms */
         FIRING_RUN,        /* a message that a user asked for */
         FIRING_STATUS,     /* no message */
+        FIRING_SKIP,       /* no message, because the previous job is unfinished */
         FIRING_FORGET,     /* the schedule is gone */
 };
 

@@ -108,6 +108,7 @@ static int describe_definition(struct request *r,
         m->every_ms = (uint64_t) x->every_ms;
         m->priority = x->priority;
         m->owner = x->owner;
+        m->no_overlap = x->no_overlap;
         m->created_ms = x->created_ms;
         m->version = x->changed_index;
         m->is_message_hidden = !schedule_is_owned_by(x, r->conn) &&
@@ -138,6 +139,11 @@ static void describe_status(struct broker *b,
         m->n_fired = status.n_fired;
         m->n_missed = status.n_missed;
         m->missed_ms = status.missed_ms;
+        m->n_skipped = status.skips.n;
+        m->n_skipped_in_row = status.skips.n_in_row;
+        m->unfinished_end = schedule_unfinished_end(s, x, &status);
+        if (x->no_overlap && (status.skips.has_run || status.run_offset > 0))
+                m->run_end = status.run_offset + 1;
 }
 
 /* Fills @a with at most @n_max rows. Return: 0; -ENOMEM. */
@@ -592,7 +598,7 @@ static bool inherit(struct schedule *x, const struct schedule *old) {
         x->epoch = old->epoch;
         x->started_ms = old->started_ms;
         x->first_ms = old->first_ms;
-        return x->priority == old->priority;
+        return x->priority == old->priority && x->no_overlap == old->no_overlap;
 }
 
 static bool has_message(const struct schedule *x, const uint8_t *message, size_t size) {
@@ -626,13 +632,39 @@ static bool has_other_groups(const struct request *r, const struct schedule *x) 
                !streq(x->owner_groups ?: "", r->conn->groups ?: "");
 }
 
+/* Sets m->no_overlap, and removes the headers that ask for it. Returns what is wrong with them, or NULL. */
+static const char *
+take_overlap(Drmq__Proto__Schedule *m, const struct schedule *old, uint64_t feature_level) {
+        size_t n = 0;
+
+        m->no_overlap = old && old->no_overlap && !m->allows_overlap;
+        for (size_t i = 0; i < m->n_header; i++) {
+                Drmq__Proto__ScheduleHeader *h = m->header[i];
+                const struct run_text value = { h->value.data, h->value.len };
+
+                if (!streq(h->name, SCHEDULE_HEADER_NO_OVERLAP)) {
+                        /* A swap, because the request still owns every header. */
+                        m->header[i] = m->header[n];
+                        m->header[n++] = h;
+                        continue;
+                }
+                m->no_overlap = run_text_compare(value, run_text_of("yes")) == 0;
+                if (!m->no_overlap && run_text_compare(value, run_text_of("no")) != 0)
+                        return "The header " SCHEDULE_HEADER_NO_OVERLAP " must be yes or no";
+        }
+        m->n_header = n;
+        return m->no_overlap && feature_level < FEATURE_LEVEL_NO_OVERLAP
+                       ? "A schedule without overlap needs feature level 13 (see drmqctl nodes)"
+                       : NULL;
+}
+
 /* @old is the schedule that has the name, or NULL. */
 static void
 define(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q, const struct schedule *old) {
         _cleanup_(byte_writer_done) struct byte_writer message = {};
-        const Drmq__Proto__Schedule *m = q->schedule;
-        const char *problem =
-                check_fields(m, broker_metadata_state(r->broker)->cluster.feature_level);
+        const uint64_t level = broker_metadata_state(r->broker)->cluster.feature_level;
+        Drmq__Proto__Schedule wanted = *q->schedule, *m = &wanted;
+        const char *problem = take_overlap(m, old, level) ?: check_fields(m, level);
         const int64_t now_ms = now_ms_of(r);
         const bool is_copy = q->mirror_epoch != 0;
         struct schedule x = {
@@ -647,6 +679,7 @@ define(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q, const str
                                   : now_ms,
                 .is_paused = is_copy && m->is_paused,
                 .priority = (uint8_t) m->priority,
+                .no_overlap = m->no_overlap,
                 .epoch = 1,
                 .started_ms = now_ms,
         };

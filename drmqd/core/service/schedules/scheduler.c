@@ -22,13 +22,16 @@
 /* An occurrence that waits for a quota is a problem of the cluster only after this time. */
 #define THROTTLED_MS 60000
 #define WARNINGS_PER_MINUTE 10u
+/* This many skips in a row give a notice. */
+#define SKIPS_NOTICED 3u
 
 /* The leader's state for a schedule, or for the status of a removed one. */
 struct plan {
         struct map_node by_id, by_due;
         uint64_t id;
         int64_t due_ms;
-        bool is_queued; /* in scheduler.due */
+        bool is_queued;   /* in scheduler.due */
+        bool is_skipping; /* it counts for the notice */
         enum schedule_state state;
         enum schedule_problem failure; /* of the last entry that it was in */
 };
@@ -96,7 +99,14 @@ static void plan_queue(struct scheduler *sc, struct plan *p, int64_t due_ms) {
                 (void) map_insert(&sc->due, p, &p->by_due, NULL);
 }
 
+static void plan_set_skipping(struct scheduler *sc, struct plan *p, bool is_skipping) {
+        sc->broker->metrics.n_skipping_schedules -= p->is_skipping;
+        sc->broker->metrics.n_skipping_schedules += is_skipping;
+        p->is_skipping = is_skipping;
+}
+
 static void plan_free(struct scheduler *sc, struct plan *p) {
+        plan_set_skipping(sc, p, false);
         plan_queue(sc, p, SCHEDULE_NEVER_MS);
         sc->broker->metrics.n_schedules[p->state]--;
         map_remove(&sc->plans, &p->by_id);
@@ -189,6 +199,11 @@ static bool plan_examine(struct scheduler *sc,
         is_throttled =
                 problem == SCHEDULE_OVER_QUOTA && now_ms - item->status.next_ms < THROTTLED_MS;
         plan_set_state(sc, p, x, problem == SCHEDULE_OK || is_throttled ? p->failure : problem);
+        plan_set_skipping(sc,
+                          p,
+                          !x->is_paused && problem == SCHEDULE_OK &&
+                                  item->status.skips.n_in_row >= SKIPS_NOTICED &&
+                                  schedule_unfinished_end(sc->shard, x, &item->status) > 0);
         plan_queue(sc,
                    p,
                    x->is_paused || problem != SCHEDULE_OK        ? SCHEDULE_NEVER_MS
@@ -271,6 +286,21 @@ static void count_occurrence(struct scheduler *sc, const struct firing_item *ite
                         coordinator_write(sc->shard->coordinator), item->id, &item->status);
 }
 
+static void count_skip(struct scheduler *sc, const struct firing_item *item) {
+        const struct schedule *x = schedule_find_id(broker_metadata_state(sc->broker), item->id);
+
+        sc->broker->metrics.n_skipped_occurrences++;
+        sc->broker->metrics.n_missed_occurrences += item->n_missed;
+        if (x && item->status.skips.n_in_row == SKIPS_NOTICED && may_warn(sc))
+                trace(sc->broker->tracer,
+                      LOG_NOTICE,
+                      DRMQ_MESSAGE_SCHEDULE_LATE,
+                      FIELDS(FIELD_SHARD(sc->shard->number), FIELD_TOPIC(topic_of(sc, x))),
+                      "Schedule %s has skipped %u occurrences in a row, because its previous job is unfinished",
+                      x->name,
+                      SKIPS_NOTICED);
+}
+
 static void answer_run(struct request *r, uint32_t partition, uint64_t offset) {
         Drmq__Proto__ScheduleChangeResponse a = DRMQ__PROTO__SCHEDULE_CHANGE_RESPONSE__INIT;
 
@@ -297,6 +327,8 @@ static void on_outcome(struct waiter *w, int error) {
 
                 if (error >= 0 && i->kind == FIRING_OCCURRENCE)
                         count_occurrence(sc, i);
+                if (error >= 0 && i->kind == FIRING_SKIP)
+                        count_skip(sc, i);
                 if (!p)
                         continue;
                 p->failure = error == -ENOSPC   ? SCHEDULE_DISK_FULL
@@ -341,6 +373,33 @@ static void propose(struct scheduler *sc, int r) {
                 on_outcome(&sc->waiter, -ENOMEM);
 }
 
+/* Moves the item's status past the occurrences that are due, and returns what becomes of the latest. */
+static enum firing_kind advance(const struct scheduler *sc,
+                                struct firing_item *item,
+                                const struct schedule_timing *timing,
+                                int64_t now_ms,
+                                uint64_t *n_steps) {
+        const struct schedule_status old = item->status;
+        struct schedule_status *status = &item->status;
+
+        if (!schedule_advance(timing, status, now_ms, n_steps))
+                return FIRING_STATUS;
+        item->n_missed = status->n_missed - old.n_missed;
+        if (schedule_unfinished_end(sc->shard, item->schedule, &old) == 0) { /* I4 */
+                status->skips.n_in_row = 0;
+                return FIRING_OCCURRENCE;
+        }
+        /* Like a missed occurrence, a skipped one gets no span, and leaves the last appended one as it is. */
+        status->n_spans = old.n_spans;
+        memcpy(status->spans, old.spans, sizeof(old.spans));
+        status->is_unbroken = false;
+        status->last_ms = old.last_ms;
+        status->n_fired = old.n_fired;
+        status->skips.n++;
+        status->skips.n_in_row++;
+        return FIRING_SKIP;
+}
+
 static void fire(struct scheduler *sc, int64_t now_ms) {
         uint64_t n_steps = 0;
         struct plan *p;
@@ -353,14 +412,8 @@ static void fire(struct scheduler *sc, int64_t now_ms) {
 
                 if (!plan_examine(sc, p, now_ms, &item, &timing))
                         continue;
-                if (item.schedule) {
-                        const uint64_t n_missed = item.status.n_missed;
-
-                        item.kind = schedule_advance(&timing, &item.status, now_ms, &n_steps)
-                                            ? FIRING_OCCURRENCE
-                                            : FIRING_STATUS;
-                        item.n_missed = item.status.n_missed - n_missed;
-                }
+                if (item.schedule)
+                        item.kind = advance(sc, &item, &timing, now_ms, &n_steps);
                 if (item.kind == FIRING_OCCURRENCE)
                         quota_charge_write(sc->broker,
                                            schedule_user(sc->broker, item.schedule),
@@ -377,12 +430,13 @@ void scheduler_run(struct scheduler *sc,
                    struct request *r,
                    const struct schedule *x,
                    uint64_t call) {
-        const struct firing_item item = {
+        struct firing_item item = {
                 .kind = FIRING_RUN,
                 .id = x->id,
                 .schedule = x,
                 .status = schedule_status_of(sc->shard->state, x),
         };
+        const uint64_t unfinished_end = schedule_unfinished_end(sc->shard, x, &item.status);
         const struct access_user *caller = conn_grants(r->conn).user;
         const enum schedule_problem problem =
                 quota_allows_write(sc->broker, caller)
@@ -401,7 +455,17 @@ void scheduler_run(struct scheduler *sc,
                              "Schedule %s cannot fire: %s",
                              x->name,
                              schedule_problem_text(problem));
+        else if (unfinished_end > 0) /* I4 */
+                request_fail(r,
+                             DRMQ_ERROR_CONFLICT,
+                             "Schedule %s allows no overlap, and its job %" PRIu32 ":%" PRIu64
+                             " is unfinished. Wait for that job, or cancel it",
+                             x->name,
+                             sc->run_partition,
+                             unfinished_end - 1);
         else {
+                item.status.skips.has_run |= x->no_overlap;
+                item.status.skips.n_in_row = 0;
                 quota_charge_write(sc->broker, caller, schedule_cost(x));
                 sc->run = r;
                 sc->firing.call = call;

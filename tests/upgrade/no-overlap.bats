@@ -1,0 +1,36 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Schedules without overlap, and a release that does not know them.
+
+load ../lib/drmq
+load upgrade
+
+setup() {
+        node=n$BATS_TEST_NUMBER
+        use_node "$node"
+}
+teardown() { stop_drmqd "$node"; }
+
+@test "a released client keeps the flag when it changes a schedule" {
+        start_drmqd_as "$node"
+        drmqctl schedules add alone jobs --every 1h --no-overlap
+        old drmqctl schedules alter alone --header a=b
+        old drmqctl schedules add alone jobs --every 2h --or-alter
+        drmqctl schedules list --json | jq -e '.when == "every 2h, no overlap"'
+        run ! old drmqctl log dump "$(drmqd_dir "$node")/data"
+        echo "$output" | tail -4 >&3
+}
+
+@test "a released node rejects the flag instead of ignoring it" {
+        old start_drmqd_as "$node"
+        drmqctl schedules add alone jobs --every 1h
+        run -2 drmqctl schedules alter alone --no-overlap
+        [[ $output == *'needs version 0.9.0'* ]]
+}
+
+@test "so does a node whose feature level is held back" {
+        start_drmqd_as "$node" --set cluster.feature_level=12
+        run -2 drmqctl schedules add alone jobs --every 1h --no-overlap
+        [[ $output == *'needs feature level 13'* ]]
+}
