@@ -292,6 +292,12 @@ overwrite() {
         everywhere results-dropped 'results were not stored'
 }
 
+@test "a schedule that keeps skipping" {
+        cluster_start 1
+        drmqctl schedules add alone alone --every 1s --no-overlap
+        everywhere schedules-skipping '1 schedule keeps skipping'
+}
+
 @test "schedules, mirrors and cold storage, without any name" {
         mkdir secret-bucket
         cluster_start 1 --set "cold.url=file://$PWD/secret-bucket" --listen "unix:$PWD/socket"
@@ -307,8 +313,6 @@ overwrite() {
         drmqctl cold flush
         everywhere cold-failing 'shard . cannot use the bucket'
 
-        drmqctl schedules add secret-alone secret-alone --every 1s --no-overlap
-        everywhere schedules-skipping '1 schedule keeps skipping'
         drmqctl schedules add secret secret --every 1s --value "$(printf '%2000s' x)"
         drmqctl topics alter secret --max-message-bytes 1K
         everywhere schedules-stuck '1 schedule cannot fire'
