@@ -18,7 +18,7 @@ export const send = (topic, messages) => post(`topics/${topic}/produce`, message
 export async function work(topic, n, { ms = 20, origin, ...options } = {}) {
   while (n > 0) {
     const messages = await eventually(async () => {
-      const request = { consumer_id: "web-1", max_messages: Math.min(n, 1000), lease_ms: 600_000, wait_ms: 1000 };
+      const request = { consumer_id: "web-1:4242", max_messages: Math.min(n, 1000), lease_ms: 600_000, wait_ms: 1000 };
       const received = (await post(`${queue(topic)}/receive`, request, { "Drmq-Job-Details": "1" })).messages;
       assert.ok(received.length > 0);
       return received;

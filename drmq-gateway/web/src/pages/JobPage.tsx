@@ -12,6 +12,7 @@ import { HistoryNotice } from "../jobs/HistoryNotice";
 import { JobActions } from "../jobs/JobActions";
 import { JobFacts } from "../jobs/JobFacts";
 import { JobProgress } from "../jobs/JobProgress";
+import { journalOf } from "../jobs/journal";
 import { loadMessage } from "../jobs/message";
 import { collectRuns } from "../jobs/runs";
 import { StateBadge } from "../jobs/StateBadge";
@@ -49,6 +50,7 @@ export function JobPage({ topic, name }: { topic: string; name: string }) {
   const message = useQuery(loadMessage, job && { ...queue, job: job.job }, Infinity);
   const result = useQuery(getResult, job?.has_result ? { topic, job: job.job } : undefined, Infinity);
   const runs = history.data?.runs ?? [];
+  const journal = job && journalOf(topic, job, runs);
   const title = job?.id ?? runs[0]?.id ?? name;
   const state = job?.state === "gone" && runs[0]?.outcome === "done" ? "done" : job?.state;
 
@@ -80,6 +82,13 @@ export function JobPage({ topic, name }: { topic: string; name: string }) {
               <Card title="Last error">
                 <div className="message-body">
                   <pre className="bad" tabIndex={0}>{job.error}</pre>
+                </div>
+              </Card>
+            )}
+            {journal && (
+              <Card title="Journal" hint={`Run this on ${journal.machine}`}>
+                <div className="message-body">
+                  <pre tabIndex={0}>{journal.command}</pre>
                 </div>
               </Card>
             )}
