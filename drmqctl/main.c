@@ -9,6 +9,7 @@
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
+#include "drmqctl/groups/groups-check.h"
 #include "drmqctl/view.h"
 
 /* The verbs (cli/verbs.h): @userdata is the struct view. Return: a status of cli/exit-code.h, or a
@@ -50,7 +51,7 @@ static const struct verb_group groups[] = {
           { topics_verbs, offsets_verbs } },
         { NULL,
           "inspect, limit, reset and pause consumer groups",
-          { groups_verbs, groups_alter_verbs } },
+          { groups_verbs, groups_alter_verbs, groups_check_verbs } },
         { NULL,
           "find, retry and cancel jobs; see what has run",
           { dlq_verbs, jobs_verbs, runs_verbs } },
@@ -123,6 +124,7 @@ static int parse_argv(int argc, char **argv) {
         int id, r;
 
         options_init(&o, &program, argc, argv);
+        arg_verb = verbs_match(&program, o.words, o.n_words, /* ret_n_words= */ NULL);
         while ((id = options_next(&o, &value)) > 0) {
                 r = parse_option(&o, id, value);
                 if (r < 0)
@@ -154,6 +156,8 @@ int main(int argc, char **argv) {
         r = parse_argv(argc, argv);
         if (r >= 0)
                 r = exit_code_of(run());
+        else if (r != -ECANCELED && arg_verb == groups_check_verbs)
+                r = groups_check_reject_usage();
         else
                 r = options_exit_code(r);
 

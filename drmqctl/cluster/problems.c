@@ -4,7 +4,6 @@
 #include <jansson.h>
 #include <stdio.h>
 
-#include "api/queues.h"
 #include "base/companions.h"
 #include "base/logging.h"
 
@@ -49,25 +48,38 @@ struct output *problems_rows(const struct problem_list *l) {
         return o;
 }
 
-void problems_name_unserved(drmq_client *c) {
-        const struct drmq_group_info *groups, *named = NULL;
-        json_auto_t *queues = json_object();
-        const struct queue_info *topics;
-        size_t n = 0, n_named = 0;
-        const int r = client_queues_list(c, &topics, &n);
+/* Names the queues with jobs that are not among the topics that are @read. */
+static int name_unjoined(drmq_client *c, const json_t *read, size_t *n_named) {
+        const struct drmq_topic_usage *topics;
+        size_t n;
+        const int r = drmq_topics_usage(c, /* name= */ NULL, &topics, &n);
 
-        for (size_t i = 0; i < n; i++)
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                const char *name = topics[i].topic->name;
+
                 if (topics[i].settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED &&
-                    !companion_origin(topics[i].topic->name))
-                        (void) json_object_set_new(queues, topics[i].topic->name, json_true());
-        if (r < 0 ||
-            drmq_groups(c, /* group= */ NULL, /* with_members= */ false, &groups, &n) < 0) {
-                log_warning("Cannot list the groups that nobody serves: %s", drmq_client_error(c));
-                return;
+                    topics[i].n_messages > 0 && !companion_origin(name) &&
+                    !json_object_get(read, name) && (*n_named)++ < NAMED_MAX)
+                        log_notice("Queue %s has jobs, and no worker has joined it", name);
         }
-        for (const struct drmq_group_info *g = groups; g < groups + n; g++) {
+        return r;
+}
+
+void problems_name_unserved(drmq_client *c) {
+        const struct drmq_group_info *named = NULL;
+        json_auto_t *read = json_object();
+        const struct drmq_groups_survey *s;
+        size_t n_named = 0;
+        const int r = drmq_groups_survey(c, /* group= */ NULL, /* wait_usec= */ 0, &s);
+
+        for (size_t i = 0; r >= 0 && i < s->n_positions; i++)
+                (void) json_object_set_new(read, s->positions[i].topic, json_true());
+        for (size_t i = 0; r >= 0 && i < s->n_queues; i++) {
+                const struct drmq_group_info *g = s->queues + i;
+
+                (void) json_object_set_new(read, g->topic, json_true());
                 if (g->n_members_all > 0 || g->n_left <= g->n_delayed ||
-                    !json_object_get(queues, g->topic) ||
+                    companion_origin(g->topic) ||
                     (named && streq(named->group, g->group) && streq(named->topic, g->topic)))
                         continue;
                 named = g;
@@ -76,6 +88,8 @@ void problems_name_unserved(drmq_client *c) {
                                    g->group,
                                    g->topic);
         }
+        if (r < 0 || name_unjoined(c, read, &n_named) < 0)
+                log_warning("Cannot list the groups that nobody serves: %s", drmq_client_error(c));
         if (n_named > NAMED_MAX)
                 log_notice("There are %zu more; see drmqctl groups", n_named - NAMED_MAX);
 }

@@ -519,6 +519,19 @@ static int find_end(const struct view *v,
                        : find_end_by_sums(v, names, partition, offset, dead->n_seen, &why->state);
 }
 
+int groups_find_end(const struct view *v,
+                    const char *group,
+                    const char *topic,
+                    struct drmq_job_id job,
+                    const char **ret_state) {
+        char *names[] = { (char *) group, (char *) topic };
+        struct drmq_group_why why = { .state = "done" };
+        const int r = find_end(v, names, job.partition, job.offset, &why, &(struct dead_match){});
+
+        *ret_state = why.state;
+        return r;
+}
+
 /* Only a listing reads the batch, so only it can tell a job from a marker or an aborted message. If the listing
  * fails, the offset counts as a job. */
 static bool is_listed(const struct view *v, char **names, uint32_t partition, uint64_t offset) {

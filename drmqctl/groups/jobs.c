@@ -2,9 +2,12 @@
 
 /* drmqctl jobs list, show, cancel and run, and dlq retry and delete. */
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "api/jobs/job-lookup.h"
+#include "api/jobs/run-history.h"
 #include "api/jobs/unjoined.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -27,8 +30,19 @@ static uint64_t arg_limit;
 #define SHOWN_BYTES 60u
 /* Results that are printed together. */
 #define RESULT_ROWS 1000u
+#define PLAIN_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.:/@-"
 
 /* ---- List ---- */
+
+/* In the order of a listing, in which a backlog must not hide the jobs that need attention. */
+static const struct job_state_name {
+        const char *name;
+        enum drmq_job_state state;
+} job_states[] = {
+        { "running", DRMQ_JOB_RUNNING }, { "retrying", DRMQ_JOB_RETRYING },
+        { "dead", DRMQ_JOB_DEAD },       { "ready", DRMQ_JOB_READY },
+        { "delayed", DRMQ_JOB_DELAYED },
+};
 
 static const struct output_column job_columns[] = {
         { "JOB", "job", OUTPUT_TEXT },
@@ -98,16 +112,17 @@ static bool put_error(const struct view *v, struct output *o, const struct drmq_
 
 static bool put_job(const struct view *v,
                     struct output *o,
-                    enum drmq_job_state state,
+                    const struct job_state_name *named,
                     const struct drmq_job *j,
                     const struct job_extra *x) {
+        const enum drmq_job_state state = named->state;
         char id[JOB_ID_SIZE];
         bool is_complete;
 
         output_text(o, job_id_format(j->id, id));
         output_number(o, j->id.partition);
         output_number(o, j->id.offset);
-        output_text(o, arg_job_state);
+        output_text(o, arg_job_state ?: named->name);
         output_number(o, j->priority);
         output_number(o, j->n_failures + (state == DRMQ_JOB_RUNNING));
         output_number(o, j->n_deliveries);
@@ -133,61 +148,119 @@ static bool put_job(const struct view *v,
         return is_complete;
 }
 
-static int show_page(const struct view *v,
-                     enum drmq_job_state state,
-                     const struct drmq_job *jobs,
-                     const struct job_extra *extras,
-                     size_t n) {
-        _cleanup_(output_freep) struct output *o = NULL;
+struct listing {
+        const struct job_state_name *state, *last_state;
+        struct drmq_job_cursor cursor;
+        struct output *output; /* rows that are not printed yet */
+        uint64_t n_shown;
+        size_t n_unjoined;
+};
 
-        if (output_new(job_columns, ELEMENTSOF(job_columns), OUTPUT_ROWS, &o) < 0)
-                return log_oom();
-        for (size_t i = 0; i < n; i++)
-                if (!put_job(v, o, state, jobs + i, extras + i))
+static const struct job_state_name *find_state(const char *name, size_t n) {
+        for (size_t i = 0; i < ELEMENTSOF(job_states); i++)
+                if (strlen(job_states[i].name) == n &&
+                    strncasecmp(job_states[i].name, name, n) == 0)
+                        return job_states + i;
+        return NULL;
+}
+
+/* Without --state, a cursor begins with a state and a colon. Return: 0; -EINVAL, logged. */
+static int listing_init(struct listing *l) {
+        const char *cursor = arg_cursor;
+
+        *l = (struct listing){ job_states, job_states + ELEMENTSOF(job_states) - 1 };
+        if (arg_job_state) {
+                l->state = l->last_state = find_state(arg_job_state, strlen(arg_job_state));
+                if (!l->state)
+                        return log_error_errno(-EINVAL, "Option --state must be " JOB_STATES);
+        } else if (cursor) {
+                const size_t n = strcspn(cursor, ":");
+
+                l->state = find_state(cursor, n);
+                cursor += n + (cursor[n] == ':');
+        }
+        if (cursor && (!l->state || job_cursor_parse(cursor, &l->cursor) < 0))
+                return log_error_errno(-EINVAL,
+                                       "Option --cursor: '%.64s' is not from an earlier listing",
+                                       arg_cursor);
+        return 0;
+}
+
+static int listing_print(struct listing *l, const struct view *v) {
+        const int r = l->output && (output_size(l->output) > 0 || l->n_shown == 0)
+                              ? view_show(v, l->output)
+                              : 0;
+
+        l->output = output_free(l->output);
+        return r;
+}
+
+/* Adds jobs of the present state until the listing has @limit. After the last one, it moves on to the next state. */
+static int list_state(struct listing *l, const struct view *v, char **args, uint64_t limit) {
+        struct job_list_extras extras = {};
+        int has_more = 1, r = 0;
+
+        while (r >= 0 && has_more && l->n_shown < limit) {
+                const size_t n_max =
+                        (size_t) MIN(limit - l->n_shown, (uint64_t) DRMQ_JOBS_PAGE_MAX);
+                const struct drmq_job *jobs;
+                size_t n;
+
+                has_more = client_list_jobs(v->client,
+                                            args[0],
+                                            args[1],
+                                            l->state->state,
+                                            &l->cursor,
+                                            n_max,
+                                            &jobs,
+                                            &n,
+                                            &extras);
+                if (has_more < 0)
+                        return connect_error(v->client, has_more, "Cannot list jobs");
+                if (!l->output &&
+                    output_new(job_columns, ELEMENTSOF(job_columns), OUTPUT_ROWS, &l->output) < 0)
                         return log_oom();
-        return view_show(v, o);
+                for (size_t i = 0; i < n; i++)
+                        if (!put_job(v, l->output, l->state, jobs + i, extras.jobs + i)) {
+                                l->output = output_free(l->output);
+                                return log_oom();
+                        }
+                l->n_shown += n;
+                if (output_size(l->output) >= RESULT_ROWS)
+                        r = listing_print(l, v);
+        }
+        l->n_unjoined = MAX(l->n_unjoined, extras.n_unjoined);
+        if (!has_more) {
+                l->state++;
+                l->cursor = (struct drmq_job_cursor){};
+        }
+        return r;
 }
 
 static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
         const struct view *v = userdata;
         const uint64_t limit = arg_limit ?: JOBS_LIMIT_DEFAULT;
-        struct drmq_job_cursor cursor = {};
         char text[JOB_CURSOR_SIZE];
-        enum drmq_job_state state;
-        uint64_t n_shown = 0;
-        struct job_list_extras extras = {};
-        int has_more = 1;
+        struct listing l;
+        int r = 0;
 
-        if (!arg_job_state || job_state_parse(arg_job_state, &state) < 0) {
-                log_error("Option --state must be " JOB_STATES);
+        if (listing_init(&l) < 0)
                 return EXIT_USAGE;
-        }
-        if (arg_cursor && job_cursor_parse(arg_cursor, &cursor) < 0) {
-                log_error("Option --cursor: '%.64s' is not from an earlier listing", arg_cursor);
-                return EXIT_USAGE;
-        }
-
-        while (has_more && n_shown < limit) {
-                const size_t n_max = (size_t) MIN(limit - n_shown, (uint64_t) DRMQ_JOBS_PAGE_MAX);
-                const struct drmq_job *jobs;
-                size_t n;
-                int r;
-
-                has_more = client_list_jobs(
-                        v->client, args[0], args[1], state, &cursor, n_max, &jobs, &n, &extras);
-                if (has_more < 0)
-                        return connect_error(v->client, has_more, "Cannot list jobs");
-                r = n > 0 || n_shown == 0 ? show_page(v, state, jobs, extras.jobs, n) : 0;
-                if (r < 0)
-                        return r;
-                n_shown += n;
-        }
-        if (extras.n_unjoined > 0)
-                log_warning(UNJOINED_WARNING, args[0], extras.n_unjoined, args[1]);
-        if (has_more)
-                log_notice("There may be more jobs. Continue with --cursor %s",
-                           job_cursor_format(&cursor, text));
-        return n_shown == 0 && state == DRMQ_JOB_DEAD ? none_there(v, args[0], args[1]) : EXIT_DONE;
+        while (r >= 0 && l.state <= l.last_state && l.n_shown < limit)
+                r = list_state(&l, v, args, limit);
+        r = listing_print(&l, v) ?: r;
+        if (r < 0)
+                return r;
+        if (l.n_unjoined > 0)
+                log_warning(UNJOINED_WARNING, args[0], l.n_unjoined, args[1]);
+        if (l.state <= l.last_state)
+                log_notice("There may be more jobs. Continue with --cursor %s%s%s",
+                           arg_job_state ? "" : l.state->name,
+                           arg_job_state ? "" : ":",
+                           job_cursor_format(&l.cursor, text));
+        return l.n_shown == 0 && l.last_state->state == DRMQ_JOB_DEAD
+                       ? none_there(v, args[0], args[1])
+                       : EXIT_DONE;
 }
 
 /* ---- Show ---- */
@@ -204,6 +277,69 @@ size_t jobs_warn_of_ambiguity(const struct view *v, const char *topic, char **jo
                 n_ambiguous += r > 0;
         }
         return n_ambiguous;
+}
+
+/* Where the output of a failed attempt is. The dashboard has the same rules in jobs/journal.ts. */
+struct journal_hint {
+        char machine[RUN_TEXT_MAX + 1], command[1024];
+};
+
+/* A worker is named HOST:PID unless it has chosen a name. The command has only words that need no quoting. */
+static void make_hint(const char *topic, const struct run_info *run, struct journal_hint *ret) {
+        const char *colon = run->worker ? strchr(run->worker, ':') : NULL;
+        const bool is_plain = run->id && !run->id[strspn(run->id, PLAIN_CHARACTERS)];
+        char text[JOB_ID_SIZE];
+
+        *ret = (struct journal_hint){};
+        if (!colon || !colon[1] || colon[1 + strspn(colon + 1, "0123456789")])
+                return;
+        (void) snprintf(ret->machine,
+                        sizeof(ret->machine),
+                        "%.*s",
+                        (int) (colon - run->worker),
+                        run->worker);
+        if (run->status > 0) /* only commands have the fields of a job */
+                (void) snprintf(ret->command,
+                                sizeof(ret->command),
+                                "journalctl DRMQ_TOPIC=%s DRMQ_%s=%s",
+                                topic,
+                                is_plain ? "JOB" : "POSITION",
+                                is_plain ? run->id : job_id_format(run->job, text));
+        else
+                (void) snprintf(ret->command,
+                                sizeof(ret->command),
+                                "journalctl _PID=%s --since @%" PRIu64,
+                                colon + 1,
+                                run->started_ms / 1000);
+}
+
+/* The history also knows jobs without an id, and the previous worker of a job that runs again. This invalidates @d. */
+static void put_hint(const struct view *v,
+                     struct output *o,
+                     const char *topic,
+                     const struct job_description *d) {
+        char group[TOPIC_NAME_MAX + 1];
+        const struct run_filter f = {
+                topic, group, .outcomes = RUN_FAILURES, .has_job = true, .job = d->position
+        };
+        const bool has_failed = streq(d->state, "dead") || streq(d->state, "retrying");
+        struct journal_hint hint = {};
+        struct run_page page;
+
+        (void) snprintf(group, sizeof(group), "%s", d->group ?: "");
+        if (has_failed)
+                make_hint(topic,
+                          &(struct run_info){ .id = d->id,
+                                              .worker = d->worker,
+                                              .job = d->position,
+                                              .started_ms = (uint64_t) d->started_ms,
+                                              .status = d->exit_status },
+                          &hint);
+        if ((has_failed || d->error) && d->group &&
+            client_list_runs(v->client, &f, 1, /* tail= */ NULL, &page) >= 0 && page.n > 0)
+                make_hint(topic, page.runs, &hint);
+        output_text(o, hint.machine[0] ? hint.machine : NULL);
+        output_text(o, hint.machine[0] ? hint.command : NULL);
 }
 
 static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
@@ -227,6 +363,8 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
                 { "Progress", "progress", OUTPUT_TEXT },
                 { "Exit status", "exit_status", OUTPUT_NUMBER },
                 { "Error", "error", OUTPUT_TEXT },
+                { "Failed on", "failed_on", OUTPUT_TEXT },
+                { "Journal", "journal_command", OUTPUT_TEXT },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
@@ -270,6 +408,7 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
         else
                 output_none(o);
         output_text(o, d.error);
+        put_hint(v, o, args[0], &d);
         return view_show(v, o);
 }
 
@@ -439,11 +578,11 @@ static const struct verb_option show_options[] = {
 const struct verb jobs_verbs[] = {
         { "jobs list",
           "GROUP TOPIC",
-          "list the jobs of a lease group that are in one state",
+          "list the jobs of a lease group",
           jobs_list,
           .example = "jobs list send mail --state retrying",
           .details =
-                  "Needs --state. If there may be more jobs, stderr names the --cursor of the next page.",
+                  "Without --state, it lists running, retrying, dead, ready and delayed jobs, in that order. If there may be more jobs, stderr names the --cursor of the next page.",
           .options = jobs_options },
         { "jobs show",
           "TOPIC JOB",
@@ -452,6 +591,15 @@ const struct verb jobs_verbs[] = {
           .example = "jobs show mail invoice-4711",
           .details = JOB_HELP,
           .options = show_options },
+        { "jobs wait",
+          "TOPIC [JOB...]",
+          "wait until jobs have finished, and fail if any has failed",
+          jobs_wait,
+          .example = "jobs wait backup backup-17",
+          .details =
+                  "Without a JOB, it waits for all jobs that exist now, and fails if any of them is a dead letter. "
+                  "Otherwise it prints the results of those jobs, and fails unless all are done. " JOB_HELP,
+          .options = jobs_wait_options },
         { "jobs cancel",
           "TOPIC JOB...",
           "keep jobs from being delivered to any lease group",

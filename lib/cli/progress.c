@@ -69,11 +69,12 @@ void progress_format(char dest[static PROGRESS_WIDTH + 1],
         if (s->n_bytes > 0)
                 n += (size_t) snprintf(
                         line + n, sizeof(line) - n, ", %s", format_bytes(bytes, s->n_bytes));
-        n += (size_t) snprintf(line + n,
-                               sizeof(line) - n,
-                               ", %.1fs, %s/s",
-                               (double) elapsed_usec / (double) USEC_PER_SEC,
-                               count_rate);
+        if (!s->is_brief)
+                n += (size_t) snprintf(line + n,
+                                       sizeof(line) - n,
+                                       ", %.1fs, %s/s",
+                                       (double) elapsed_usec / (double) USEC_PER_SEC,
+                                       count_rate);
         if (s->n_bytes > 0)
                 n += (size_t) snprintf(line + n,
                                        sizeof(line) - n,

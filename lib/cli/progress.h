@@ -33,6 +33,7 @@ struct progress_state {
         uint64_t n_bytes; /* 0: not shown */
         uint64_t done;    /* part of the total, in its unit */
         const char *note; /* behind all else; NULL: none */
+        bool is_brief;    /* omit the elapsed time and the rate, to leave room for the note */
 };
 
 /* @total: 0 unknown. */

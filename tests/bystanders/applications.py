@@ -143,6 +143,17 @@ def job_ids(app):
 
 
 @bystander(period=3)
+def jobs_wait(app):
+    """Odd numbers wait for the topic, and even ones for their job. No wait may fail, or end before the job has run."""
+    topic = app.topic()
+    app.start("sh", "-c", f'while read -r n; do until drmq-send {topic} --id "job-$n" -k "$n" "$n"; '
+              'do echo "error $n"; sleep 1; done; job=job-$n; [ $((n % 2)) = 0 ] || job=; '
+              f'drmqctl jobs wait {topic} $job && [ -e "ran-$n" ] || echo "error $n: the wait has failed"; '
+              'echo "$n"; done', is_fed=True)
+    app.start("drmq-recv", topic, "-g", app.group, "--exec", 'read -r n; sleep 0.5; : >"ran-$n"')
+
+
+@bystander(period=3)
 def reused_ids(app):
     """Jobs share one id, each with another key. A send returns the last job while that is unfinished."""
     topic = app.topic()

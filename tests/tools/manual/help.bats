@@ -35,7 +35,7 @@ check_verbs() {
                 [[ $help != *'  --yes  '* ]] || words+=(--yes)
                 status=0
                 timeout 20 "${words[@]}" --timeout 1ms </dev/null || status=$?
-                [[ $status == [145] ]]
+                [[ $status == [145] || $verb/$status == "groups check/3" ]]
         done
 }
 

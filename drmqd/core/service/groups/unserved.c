@@ -7,6 +7,7 @@
 #include "drmqd/core/groups/idle.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/job-count.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/topics/mirrors.h"
@@ -16,7 +17,7 @@
 /* Later sweeps name the others. */
 #define NAMED_PER_SWEEP_MAX 20u
 
-/* A group that had due messages and no consumer on one partition. */
+/* A group that had due messages and no consumer on one partition. The name is empty if the partition has no group. */
 struct suspect {
         struct map_node by_key;
         uint64_t partition_id, progress, sweep;
@@ -36,6 +37,7 @@ struct unserved {
 
         /* The current sweep. */
         struct group_cursor cursor;
+        uint64_t partition_id; /* the next one to check for a lack of groups */
         uint64_t sweep, n_found, n_named;
 };
 
@@ -63,8 +65,10 @@ static struct suspect *suspect_get(struct unserved *x, const struct group_item *
         return s;
 }
 
-static void
-note(struct unserved *x, const struct group_item *item, const struct topic_partition *tp) {
+static void note(struct unserved *x,
+                 const struct group_item *item,
+                 const struct topic_partition *tp,
+                 usec_t grace_usec) {
         const struct group *g = item->group;
         const uint64_t progress = g ? g->n_acked + g->n_redelivered + g->n_dead
                                     : item->offset + (uint64_t) item->read_ms;
@@ -76,12 +80,22 @@ note(struct unserved *x, const struct group_item *item, const struct topic_parti
         if (s->progress != progress)
                 s->since_usec = io_now(x->broker->io);
         s->progress = progress;
-        if (io_now(x->broker->io) - s->since_usec < x->grace_usec)
+        if (io_now(x->broker->io) - s->since_usec < grace_usec)
                 return;
         x->n_found++;
         if (s->is_named || x->n_named++ >= NAMED_PER_SWEEP_MAX)
                 return;
         s->is_named = true;
+        if (!s->group[0]) {
+                trace(x->broker->tracer,
+                      LOG_NOTICE,
+                      DRMQ_MESSAGE_GROUP_UNSERVED,
+                      FIELDS(FIELD_TOPIC(tp->topic->name), FIELD_PARTITION(tp->id)),
+                      "Queue %s/%u has due jobs, and no worker has joined it",
+                      tp->topic->name,
+                      tp->number);
+                return;
+        }
         trace(x->broker->tracer,
               LOG_NOTICE,
               DRMQ_MESSAGE_GROUP_UNSERVED,
@@ -94,21 +108,61 @@ note(struct unserved *x, const struct group_item *item, const struct topic_parti
               tp->topic->name);
 }
 
+static bool is_queue(const struct partition *p) {
+        return p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED;
+}
+
+/* Returns NULL for a partition that is not meant to have workers. */
+static const struct topic_partition *place_of(const struct unserved *x, const struct partition *p) {
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(x->broker), p->id);
+
+        return tp && !topic_is_mirrored(tp->topic) && !companion_origin(tp->topic->name) ? tp
+                                                                                         : NULL;
+}
+
 static unsigned visit(const struct group_item *item, void *userdata) {
         struct unserved *x = userdata;
         const struct partition *p = state_partition(x->shard->state, item->partition_id);
         const struct topic_partition *tp;
 
-        if (!p || p->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED ||
-            group_item_has_members(x->broker, item))
+        if (!p || !(is_queue(p) || item->group) || group_item_has_members(x->broker, item))
                 return 2;
-        tp = state_topic_partition(broker_metadata_state(x->broker), p->id);
-        if (tp && !topic_is_mirrored(tp->topic) && !companion_origin(tp->topic->name) &&
+        tp = place_of(x, p);
+        if (tp && !group_item_is_idle(x->broker, x->shard, item) &&
             (item->group ? receivers_count(x->shard, item->group) == 0 &&
                                    shard_job_counts(x->shard, item->group).n_ready > 0
                          : shard_offset_lag(x->shard, p, item->offset) > 0))
-                note(x, item, tp);
+                note(x, item, tp, x->grace_usec * (is_queue(p) ? 1 : 2));
         return group_item_cost(item, p);
+}
+
+static bool has_group(const struct state *s, const struct partition *p) {
+        const struct map_node *n = state_position_from(s, p->id, "");
+
+        return groups_first_of(&s->groups, p) ||
+               (n && CONTAINER_OF(n, struct position, by_key)->partition_id == p->id);
+}
+
+/* Like group_walk(), for the queues that no worker has ever joined. */
+static bool walk_partitions(struct unserved *x, int64_t *budget) {
+        const struct state *s = x->shard->state;
+
+        for (struct map_node *n = map_find_ge(&s->partitions, &x->partition_id); n;
+             n = map_next(n)) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+                const struct group_item item = { .name = "", .partition_id = p->id };
+                const struct topic_partition *tp =
+                        is_queue(p) && !has_group(s, p) ? place_of(x, p) : NULL;
+
+                if (*budget <= 0)
+                        return false;
+                *budget -= group_item_cost(&item, p);
+                x->partition_id = p->id + 1;
+                if (tp && job_count_unclaimed(x->shard, p, UINT64_MAX, /* only_due= */ true) > 0)
+                        note(x, &item, tp, 2 * x->grace_usec);
+        }
+        return true;
 }
 
 /* Forgets the suspects that the sweep has not found, or all of them if it was abandoned. */
@@ -119,7 +173,7 @@ static void sweep_end(struct unserved *x, bool is_complete) {
                         mem_free(CONTAINER_OF(n, struct suspect, by_key));
                 }
         x->n = is_complete ? x->n_found : 0;
-        x->n_found = x->n_named = 0;
+        x->n_found = x->n_named = x->partition_id = 0;
         x->cursor = (struct group_cursor){};
         x->sweep++;
 }
@@ -136,7 +190,8 @@ static uint64_t sweeping_term(const struct unserved *x) {
         const struct shard *s = x->shard;
 
         return x->broker->stage == BROKER_SERVING && shard_is_writable(s) && !s->is_stopping &&
-                               s->state->policies.n_exempt > 0
+                               (s->state->policies.n_exempt > 0 ||
+                                s->state->groups.by_id.n_nodes > 0)
                        ? s->led_term
                        : 0;
 }
@@ -144,8 +199,9 @@ static uint64_t sweeping_term(const struct unserved *x) {
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         struct unserved *x = userdata;
         int64_t budget = WALK_BUDGET;
-        const bool is_at_end =
-                sweeping_term(x) == 0 || group_walk(x->shard->state, &x->cursor, &budget, visit, x);
+        const bool is_at_end = sweeping_term(x) == 0 ||
+                               (walk_partitions(x, &budget) &&
+                                group_walk(x->shard->state, &x->cursor, &budget, visit, x));
 
         if (is_at_end)
                 sweep_end(x, /* is_complete= */ true);

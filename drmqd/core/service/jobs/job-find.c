@@ -15,6 +15,7 @@
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/job-call.h"
+#include "drmqd/core/service/jobs/job-count.h"
 #include "drmqd/core/service/produce-keys.h"
 #include "proto/table.h"
 #include "state/groups/dead-letter.h"
@@ -354,6 +355,10 @@ void handle_job_find(struct request *r) {
                 return;
         if (q->id.len > 0) {
                 find_id(r, s, q);
+                return;
+        }
+        if (q->count_end > 0) {
+                job_count_respond(r, s, q);
                 return;
         }
 

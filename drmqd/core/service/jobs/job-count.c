@@ -1,0 +1,135 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqd/core/service/jobs/job-count.h"
+
+#include "drmqd/core/conn/filter.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/job-call.h"
+#include "drmqd/core/service/jobs/job-terms.h"
+#include "drmqd/core/shard/lag.h"
+#include "state/groups/jobs/job-ids-internal.h"
+
+/* A request examines this many runs of offsets and this many records, so that it does not hold up the event loop. */
+#define STEPS_MAX 2048u
+
+uint64_t
+job_count_unclaimed(const struct shard *s, const struct partition *p, uint64_t end, bool only_due) {
+        struct offsets *cancelled = jobs_cancelled(&s->state->groups.jobs, p->id);
+        struct offsets *delayed = only_due ? delays_pending(&s->state->groups.delays, p->id) : NULL;
+        const int64_t now_ms = shard_expiry_ms(s);
+        uint64_t n = 0;
+
+        end = MIN(end, p->next_offset);
+        for (uint64_t at = p->first_offset, stop;
+             (at = partition_live_run(p, at, now_ms, &stop)) < end;
+             at = stop) {
+                stop = MIN(stop, end);
+                n += stop - at - (cancelled ? offsets_count(cancelled, at, stop - 1) : 0);
+                if (delayed)
+                        n -= offsets_count(delayed, at, stop - 1) -
+                             (cancelled ? offsets_count_common(delayed, cancelled, at, stop - 1)
+                                        : 0);
+        }
+        return MIN(n, shard_offset_lag(s, p, p->first_offset));
+}
+
+/* The result also holds for the offsets up to *@ret_last. */
+static bool
+is_unfinished(const struct shard *s, struct group *g, uint64_t offset, uint64_t *ret_last) {
+        static const char *const ends[] = { "done", "gone", "expired", "cancelled", "moved" };
+        const char *state = job_why(g, offset, shard_expiry_ms(s), ret_last);
+
+        for (size_t i = 0; i < ELEMENTSOF(ends); i++)
+                if (streq(state, ends[i]))
+                        return false;
+        return true;
+}
+
+/* Offsets that are not examined count as unfinished, so the result is never too low. */
+static uint64_t count_unfinished(const struct shard *s, struct group *g, uint64_t end) {
+        const struct job_counts all = shard_job_counts(s, g);
+        uint64_t n = 0, at = g->first_offset, last;
+
+        end = MIN(end, g->partition->next_offset);
+        for (unsigned i = 0; at < end && i < STEPS_MAX; i++, at = last + 1) {
+                const bool counts = is_unfinished(s, g, at, &last);
+
+                last = MAX(at, MIN(last, end - 1));
+                n += counts ? last + 1 - at : 0;
+        }
+        if (at < end)
+                n += end - at - offsets_count(&g->done, at, end - 1);
+        return MIN(n, job_counts_sum(&all));
+}
+
+/* @g is NULL if the group has not begun. */
+static void find_successors(const struct shard *s,
+                            const struct partition *p,
+                            struct group *g,
+                            const Drmq__Proto__JobFindRequest *q,
+                            Drmq__Proto__JobCount *count) {
+        const struct groups *gs = &s->state->groups;
+        const struct job_table *t = job_table_find(&gs->ids, p->id);
+        unsigned n_steps = 0;
+
+        for (const struct job_record *r = job_record_from(t, q->offset);
+             r && r->offset < q->count_end;
+             r = job_record_from(t, r->offset + 1)) {
+                const uint64_t offset =
+                        job_last_offset(gs, p->id, r->offset, g ? g->name : q->group);
+                uint64_t last;
+
+                if (n_steps++ == STEPS_MAX) {
+                        count->next_offset = r->offset;
+                        return;
+                }
+                if (offset < q->count_end)
+                        continue;
+                count->successor[count->n_successor++] = offset;
+                count->n_unfinished_successors +=
+                        g ? is_unfinished(s, g, offset, &last)
+                          : partition_live_run(p, offset, shard_expiry_ms(s), &last) == offset &&
+                                        !job_was_cancelled(&gs->jobs, p->id, offset);
+        }
+}
+
+void job_count_respond(struct request *r, struct shard *s, const Drmq__Proto__JobFindRequest *q) {
+        Drmq__Proto__JobFindResponse response = DRMQ__PROTO__JOB_FIND_RESPONSE__INIT;
+        Drmq__Proto__FoundJob row = DRMQ__PROTO__FOUND_JOB__INIT, *rows = &row;
+        Drmq__Proto__JobCount count = DRMQ__PROTO__JOB_COUNT__INIT;
+        const uint64_t id = q->partition_id[0];
+        const struct partition *p = state_partition(s->state, id);
+        struct group *g = q->group[0] ? groups_find(&s->state->groups, id, q->group)
+                                      : job_deciding_group(s, id, /* group= */ 0);
+        uint64_t successors[STEPS_MAX], offset;
+
+        row.group = g ? g->name : q->group;
+        if (row.group[0] && r->conn &&
+            (!filter_shows_group(r->conn, row.group, id) ||
+             filter_denies_group(r->conn, row.group))) {
+                request_fail(r,
+                             DRMQ_ERROR_NOT_PERMITTED,
+                             "Counting jobs needs the right to describe their group");
+                return;
+        }
+        if (!g && state_position(s->state, q->group, id, &offset)) {
+                request_fail(r,
+                             DRMQ_ERROR_OTHER_MODE,
+                             "Group %s reads the topic by offset, so it has no jobs",
+                             q->group);
+                return;
+        }
+        if (g) {
+                count.n_unfinished = count_unfinished(s, g, q->count_end);
+                count.n_dead = g->n_dead;
+                count.is_paused = g->pause != GROUP_RUNS;
+                count.has_workers = job_group_is_present(s, g);
+        } else if (p)
+                count.n_unfinished = job_count_unclaimed(s, p, q->count_end, /* only_due= */ false);
+        count.successor = successors;
+        if (q->with_successors && p && p->next_offset > q->count_end)
+                find_successors(s, p, g, q, &count);
+        row.count = &count;
+        response.job = &rows;
+        response.n_job = 1;
+        request_answer(r, &response, NULL, 0, NULL, 0);
+}
