@@ -12,6 +12,7 @@
 
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/runs.h"
 #include "base/text/parse.h"
 #include "base/text/plural.h"
 #include "cli/connect.h"
@@ -38,6 +39,7 @@ enum {
         ARG_AT,
         ARG_TTL,
         ARG_PRIORITY,
+        ARG_TASK,
         ARG_ID,
         ARG_UNTIL_FINISHED,
         ARG_REPLACE,
@@ -116,6 +118,7 @@ static const struct option_spec options[] = {
           "N",
           "0 (default) to 3; lease groups get a higher priority first",
           NULL },
+        { ARG_TASK, "task", "NAME", "name the jobs in the journal, the history and metrics", NULL },
         { ARG_ID,
           "id",
           "ID",
@@ -191,6 +194,7 @@ static char *arg_delimiter, *arg_key_separator;
 static size_t arg_n_delimiter, arg_n_key_separator;
 static struct drmq_header *arg_headers;
 static size_t arg_n_headers, arg_n_headers_allocated;
+static size_t arg_n_given_headers; /* with -H; they come first */
 static uint32_t arg_partition = DRMQ_PARTITION_ANY;
 static usec_t arg_timeout_usec = CONNECT_TIMEOUT_USEC;
 static struct resume resume = { .line = 1 };
@@ -199,6 +203,7 @@ static char **arg_messages;
 static size_t arg_n_messages;
 static int64_t arg_keep_result_ms;
 static char arg_result_group[sizeof(RESULT_HEADER_GROUP) + TOPIC_NAME_MAX + 1]; /* as a header */
+static char arg_task[sizeof(TASK_HEADER) + RUN_TEXT_MAX + 1];                   /* as a header */
 static usec_t arg_wait_result_usec = USEC_INFINITY;
 static struct results results;
 static volatile sig_atomic_t awaits_results;
@@ -362,6 +367,12 @@ static int parse_option(struct options *o, int id, const char *value) {
                 if (r >= 0)
                         arg_config.priority = (unsigned) v;
                 return r;
+        case ARG_TASK:
+                if (!*value || strlen(value) > RUN_TEXT_MAX || !utf8_is_valid(value, strlen(value)))
+                        return options_error(
+                                o, "Option --task must have 1 to %u bytes of UTF-8", RUN_TEXT_MAX);
+                (void) snprintf(arg_task, sizeof(arg_task), TASK_HEADER "=%s", value);
+                return 0;
         case ARG_ID:
                 if (!*value || strlen(value) > DRMQ_ID_MAX)
                         return options_error(o, "Option --id must have 1 to %u bytes", DRMQ_ID_MAX);
@@ -521,7 +532,10 @@ static int parse_argv(int argc, char **argv) {
                         &o, "'%.249s' is not a valid topic name: " TOPIC_NAME_RULE, arg_topic);
         arg_messages = o.args + 1;
         arg_n_messages = o.n_args - 1;
+        arg_n_given_headers = arg_n_headers;
         r = check_options(&o);
+        if (r >= 0 && arg_task[0])
+                r = parse_header(&o, arg_task);
         return r < 0 ? r : ask_for_results(&o);
 }
 
@@ -551,7 +565,7 @@ static int send_all(struct sender *s) {
                 .delimiter = "\n",
                 .n_delimiter = 1,
                 .is_json = arg_json,
-                .n_result_headers = arg_result_group[0] ? 2 : arg_config.results || arg_keep_result_ms > 0,
+                .n_job_headers = arg_n_headers - arg_n_given_headers,
                 .is_tombstone = arg_tombstone,
                 .ignore_topic = arg_ignore_topic,
                 .key_separator = arg_key_separator,

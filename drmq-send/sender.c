@@ -179,6 +179,7 @@ static int configure(struct sender *s, const struct sender_config *config) {
                 r = drmq_producer_set_atomic(p, config->is_atomic);
         if (!config->is_atomic)
                 producer_set_gapless(p);
+        producer_adapt_buffer(p);
         if (r >= 0)
                 r = drmq_producer_set_delivery_callback(p, on_delivery, s);
         if (r >= 0)

@@ -324,16 +324,14 @@ static int send_object(struct sender *s, struct json_source *j) {
         return sender_send(s, &m->outgoing, &m->times);
 }
 
-/* An object's headers replace those of the options, but it must still ask for its result. */
-static int keep_result_header(const struct source *src, struct json_message *m) {
-        if (src->n_result_headers == 0 ||
+/* An object's headers replace those of -H, but not those that name its task or ask for its result. */
+static int keep_job_headers(const struct source *src, struct json_message *m) {
+        if (src->n_job_headers == 0 ||
             (m->outgoing.n_headers > 0 && m->outgoing.headers == src->message.headers))
                 return 0;
-        if (!grow(m->headers,
-                  m->n_headers_allocated,
-                  m->outgoing.n_headers + src->n_result_headers))
+        if (!grow(m->headers, m->n_headers_allocated, m->outgoing.n_headers + src->n_job_headers))
                 return log_oom();
-        for (size_t i = src->n_result_headers; i > 0; i--)
+        for (size_t i = src->n_job_headers; i > 0; i--)
                 m->headers[m->outgoing.n_headers++] =
                         src->message.headers[src->message.n_headers - i];
         m->outgoing.headers = m->headers;
@@ -355,7 +353,7 @@ send_objects(const struct source *src, struct sender *s, struct input *in, struc
                         return bad_object(s, j, r, j->message.error);
                 r = check_origin(src, s, j);
                 if (r >= 0)
-                        r = keep_result_header(src, &j->message);
+                        r = keep_job_headers(src, &j->message);
                 if (r < 0)
                         return r;
 

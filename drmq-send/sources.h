@@ -13,7 +13,7 @@ struct source {
         struct drmq_outgoing message; /* what all have in common */
         const char *delimiter;        /* of a stream; n 0: framed */
         size_t n_delimiter;
-        size_t n_result_headers; /* the last ones of the message */
+        size_t n_job_headers; /* the last ones of the message */
         bool is_json;
         bool is_tombstone;         /* each record is a key, and the message has no value */
         bool ignore_topic;         /* the "topic" field of JSON objects */

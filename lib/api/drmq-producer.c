@@ -217,6 +217,10 @@ void producer_set_gapless(drmq_producer *p) {
         p->config.is_gapless = true;
 }
 
+void producer_adapt_buffer(drmq_producer *p) {
+        p->config.adapts_buffer = true;
+}
+
 uint64_t producer_abandon(drmq_producer *p) {
         if (!p->producer)
                 return 0;

@@ -8,6 +8,8 @@
 /* After a batch has failed, the later messages of its partition fail too, so that the partition has no gap.
  * Each delivery then has the tag of its first message. Call it before the first message is sent. */
 void producer_set_gapless(drmq_producer *p);
+/* Buffers only what the link carries well within the timeout. Call it before the first message is sent. */
+void producer_adapt_buffer(drmq_producer *p);
 /* Fails the pending messages. Returns how many of all failed messages may have been stored. */
 uint64_t producer_abandon(drmq_producer *p);
 

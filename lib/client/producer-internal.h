@@ -186,6 +186,7 @@ struct producer {
         usec_t backoff_usec;
         unsigned in_flight_max;
         size_t charged_bytes;
+        size_t window_bytes; /* the current limit for charged_bytes; at most config.buffer_bytes */
         size_t builder_bytes_max;
         /* From the last metadata response. The limit is 0 if it is unknown, and then no batch grows. */
         size_t node_batch_bytes;
@@ -304,3 +305,8 @@ struct outlet *outlet_get(struct producer *p, uint64_t shard);
 size_t outlet_grown_bytes(const struct outlet *o);
 /* Its transfers are dropped; no lane is in its list. */
 void outlet_free(struct outlet *o);
+
+/* producer-window.c */
+size_t producer_first_window(const struct producer_config *c);
+/* Call it for an acknowledged batch that is still charged. */
+void producer_adapt_window(struct producer *p, const struct pending_batch *b);

@@ -111,6 +111,8 @@ static void lane_deliver(struct lane *lane) {
                 list_remove(&b->link);
                 lane->n_ended--;
                 lane->n_continuing -= b->continues_run;
+                if (b->error == 0)
+                        producer_adapt_window(p, b);
                 producer_recharge(p, b, 0);
                 if (b->error < 0) {
                         p->sums.n_failed += b->n_messages;

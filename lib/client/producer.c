@@ -197,6 +197,7 @@ int producer_new(struct roster *c, const struct producer_config *config, struct 
         p->roster = c;
         p->io = roster_io(c);
         p->config = *config;
+        p->window_bytes = producer_first_window(config);
         if (p->config.acks == PRODUCER_ACKS_NONE)
                 p->config.is_idempotent = false;
         p->in_flight_max = p->config.acks == PRODUCER_ACKS_NONE ? UINT32_MAX
@@ -350,7 +351,7 @@ int producer_append(struct producer *p, const struct producer_message *m) {
                                      (unsigned) REQUEST_BYTES_MAX);
                         return -EMSGSIZE;
                 }
-        } else if (p->charged_bytes >= p->config.buffer_bytes) {
+        } else if (p->charged_bytes >= p->window_bytes) {
                 if (!p->is_blocked) {
                         p->is_blocked = true;
                         producer_set_all_due(p);
@@ -475,7 +476,7 @@ bool producer_is_ready(const struct producer *p) {
                 return true;
         if (p->config.is_atomic)
                 return !p->is_flushing;
-        return p->charged_bytes <= p->config.buffer_bytes / 4 * 3;
+        return p->charged_bytes <= p->window_bytes / 4 * 3;
 }
 
 int producer_settle_with(struct producer *p, const struct settle_row *row, uint64_t shard) {

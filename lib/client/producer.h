@@ -125,6 +125,7 @@ struct producer_config {
         /* After a batch has failed, its partition takes no more messages. Without has_tags, a delivery has
          * the tag of its first message only. */
         bool is_gapless;
+        bool adapts_buffer; /* use only as much of the buffer as the link carries well within the timeout */
         enum producer_partitioner partitioner;
         uint32_t (*pick)(void *userdata, const void *key, size_t key_size, uint32_t n_partitions);
         void *pick_userdata;

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""abbreviations.py TREE: every abbreviation that a release's tools accepted selects the same option in the tools on the PATH.
+"""abbreviations.py TREE: every abbreviation of a release selects the same option in the tools on the PATH.
 
 Each command lacks a required value or has a wrong one, so that the tool only prints an error that names the option.
 """
@@ -14,7 +14,8 @@ VERBS = {"drmqctl": ["topics", "list"], "drmq-snapshot": ["list"], "drmq-bench":
 
 
 def output(*command: str) -> str:
-    return subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60).stdout
+    return subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          text=True, timeout=60).stdout
 
 
 def options(help_text: str) -> dict[str, str]:

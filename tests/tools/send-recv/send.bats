@@ -333,3 +333,18 @@ teardown_file() { stop_drmqd; }
         for _ in {1..50}; do drmq-send "$topic" "$((${EPOCHREALTIME/[.,]/} / 1000))"; done
         all_of "$topic" --json | jq -es 'length == 50 and all(.timestamp >= (.value | tonumber))'
 }
+
+@test "--task names each job, also one that has headers of its own" {
+        drmq-send named --task nightly -H a=1 one
+        echo '{"value":"two","headers":{"b":"2"}} {"value":"three"}' | drmq-send named --json --task 'große Tour' -H a=1 --keep-result 1s
+        diff <(all_of named --json | jq -c .headers) - <<'END'
+{"a":"1","drmq-task":"nightly"}
+{"b":"2","drmq-task":"große Tour","drmq-keep-result-ms":"1000"}
+{"a":"1","drmq-task":"große Tour","drmq-keep-result-ms":"1000"}
+END
+        for name in '' $'\xff' "$(printf %0256d 0)"; do
+                run_timeout drmq-send named --task "$name" four
+                expect 2
+                says '1 to 255 bytes of UTF-8'
+        done
+}
