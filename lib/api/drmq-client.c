@@ -60,10 +60,11 @@ static bool socket_is_live(const char *path) {
         return is_live;
 }
 
-/* Appends "unix:<dir>/<name>" for each live socket in @dir. Return: how many in all; -ENOMEM. */
-static int add_sockets(const char *dir, char **list, int n) {
+/* Appends "unix:<dir>/<name>" for each live socket in @dir. Return: how many; -ENOMEM.
+ * @mode: the access that this process must have to a socket, as for access(2). */
+static int add_sockets(const char *dir, int mode, char **list) {
         struct dirent **entries;
-        int n_entries, r = 0;
+        int n_entries, n = 0, r = 0;
 
         n_entries = scandir(dir, &entries, NULL, alphasort);
         if (n_entries < 0)
@@ -76,7 +77,7 @@ static int add_sockets(const char *dir, char **list, int n) {
                 if (!path)
                         r = -ENOMEM;
                 if (r >= 0 && stat(path, &st) >= 0 && S_ISSOCK(st.st_mode) &&
-                    socket_is_live(path)) {
+                    faccessat(AT_FDCWD, path, mode, AT_EACCESS) >= 0 && socket_is_live(path)) {
                         longer = mem_asprintf("%s%sunix:%s", *list ?: "", *list ? "," : "", path);
                         if (longer) {
                                 mem_free(*list);
@@ -93,7 +94,7 @@ static int add_sockets(const char *dir, char **list, int n) {
 }
 
 _public_ int drmq_default_brokers(char **ret) {
-        _cleanup_(mem_freep) char *list = NULL, *dir = NULL;
+        _cleanup_(mem_freep) char *list = NULL, *usable = NULL, *dir = NULL;
         const char *given = getenv("DRMQ_BROKERS"), *runtime = getenv("XDG_RUNTIME_DIR");
         char *copy;
         int n = 0;
@@ -101,11 +102,14 @@ _public_ int drmq_default_brokers(char **ret) {
         assert_return(ret, -EINVAL);
 
         if (!given || !*given) {
-                n = add_sockets(SYSTEM_SOCKETS, &list, 0);
-                if (n == 0 && runtime && *runtime) {
+                /* The user's own nodes come first only if no socket of the system can be opened. */
+                n = MIN(add_sockets(SYSTEM_SOCKETS, W_OK, &usable), 0);
+                if (n == 0 && !usable && runtime && *runtime) {
                         dir = mem_asprintf("%s/drmq", runtime);
-                        n = dir ? add_sockets(dir, &list, 0) : -ENOMEM;
+                        n = dir ? add_sockets(dir, F_OK, &list) : -ENOMEM;
                 }
+                if (n == 0)
+                        n = add_sockets(SYSTEM_SOCKETS, F_OK, &list);
                 if (n < 0)
                         return n;
         }

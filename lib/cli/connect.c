@@ -18,6 +18,7 @@
 #include "base/text/plural.h"
 #include "cli/local-member.h"
 #include "cli/options.h"
+#include "cli/own-cluster.h"
 #include "cli/prompt.h"
 
 #define CLUSTER_ID_BYTES 16u
@@ -280,8 +281,21 @@ static int connect_any(const char *brokers, usec_t timeout_usec, bool may_pick, 
         return r;
 }
 
+int connect_new_among(const char *list, usec_t timeout_usec, drmq_client **ret) {
+        return (strchr(list, ',') ? connect_first : client_new)(list, timeout_usec, ret);
+}
+
+static bool is_service;
+
+void connect_as_service(void) {
+        is_service = true;
+}
+
 int connect_new(const char *brokers, usec_t timeout_usec, drmq_client **ret) {
-        return connect_any(brokers, timeout_usec, /* may_pick= */ true, ret);
+        const bool has_own = !brokers && (is_service || own_cluster_applies());
+        const int r = has_own ? own_cluster_select(timeout_usec) : 0;
+
+        return r < 0 ? r : connect_any(brokers, timeout_usec, /* may_pick= */ true, ret);
 }
 
 int connect_new_node(const char *brokers, usec_t timeout_usec, drmq_client **ret) {

@@ -27,6 +27,10 @@ static inline _unused_ void drmq_client_freep(drmq_client **c) {
 int connect_new(const char *brokers, usec_t timeout_usec, drmq_client **ret);
 /* Like connect_new(), for work on one particular node: several local nodes are always an error. */
 int connect_new_node(const char *brokers, usec_t timeout_usec, drmq_client **ret);
+/* Connects to one of these local sockets, after checking that they all belong to one cluster. */
+int connect_new_among(const char *list, usec_t timeout_usec, drmq_client **ret);
+/* Makes connect_new() choose the default as cli/own-cluster.h describes, even if systemd has not started this process. */
+void connect_as_service(void);
 
 /* Lets child processes log in with a password or token that was typed or piped. Return: 0; a negative errno, logged. */
 int connect_export_secret(void);

@@ -42,7 +42,7 @@ reset_machine() {
         systemctl reset-failed
         systemctl daemon-reload
         find /etc/drmq ! -type d ! -path "$package_defaults" -delete
-        rm -rf /var/lib/drmq/* /var/lib/drmq-{backups,status} /var/lib/{,private/}drmq-worker
+        rm -rf /var/lib/drmq/* /var/lib/drmq-{backups,status} /var/lib/{,private/}drmq-{worker,mirror}
         journalctl --sync
         journalctl -q --rotate --vacuum-size=1
 }
@@ -176,4 +176,15 @@ check_load() {
                 cmp <(all_of "$topic" -b "$(<"$file.brokers")") <(seq "$n")
                 diff /dev/null <(sender_errors "$file.send-errors" && cat "$file.recv-errors")
         done
+}
+
+# start_user NAME - creates an ordinary user, and starts the user's service manager.
+start_user() {
+        useradd --create-home "$1"
+        systemctl start "user@$(id -u "$1")"
+}
+
+# as_user NAME COMMAND...
+as_user() {
+        setpriv --reuid "$1" --regid "$1" --init-groups --reset-env env -C "/home/$1" XDG_RUNTIME_DIR="/run/user/$(id -u "$1")" "${@:2}"
 }
