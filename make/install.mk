@@ -6,7 +6,8 @@
 install: product install-dashboard install-monitoring install-built install-systemd
 	$(if $(DESTDIR),,systemd/apply.sh $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf)
 
-units := $(notdir $(wildcard systemd/*.service systemd/*.socket systemd/*.timer))
+units := $(notdir $(wildcard systemd/*.service systemd/*.socket systemd/*.timer systemd/*.target))
+user_units := $(patsubst systemd/%,%,$(wildcard systemd/user/*))
 functions_in_page := sed -n '/^\.Sh NAME/,/^\.Nd/s/^\.Nm \(drmq_[a-z0-9_]*\).*/\1/p'
 
 # What is built, without a look at whether it is: what the tests install.
@@ -33,6 +34,9 @@ install-systemd: $(completions)
 	install -d $(DESTDIR)$(UNITDIR)
 	for unit in $(units); do \
 	  sed 's|@BINDIR@|$(BINDIR)|' systemd/$$unit > $(DESTDIR)$(UNITDIR)/$$unit && chmod 644 $(DESTDIR)$(UNITDIR)/$$unit || exit; done
+	install -d $(DESTDIR)$(SYSTEMDDIR)/user
+	for unit in $(user_units); do \
+	  sed 's|@BINDIR@|$(BINDIR)|' systemd/$$unit > $(DESTDIR)$(SYSTEMDDIR)/$$unit && chmod 644 $(DESTDIR)$(SYSTEMDDIR)/$$unit || exit; done
 	install -d $(DESTDIR)$(BASHCOMPLETIONDIR) $(DESTDIR)$(ZSHCOMPLETIONDIR) $(DESTDIR)$(FISHCOMPLETIONDIR)
 	install -m 644 $(tools:%=$(C)/bash/%) $(DESTDIR)$(BASHCOMPLETIONDIR)/
 	install -m 644 $(tools:%=$(C)/zsh/_%) $(DESTDIR)$(ZSHCOMPLETIONDIR)/
@@ -53,7 +57,7 @@ installed_files = $(tools:%=$(BINDIR)/%) $(INCLUDEDIR)/drmq.h \
   $(foreach page,$(notdir $(wildcard man/*.[1-8])),$(MANDIR)/man$(subst .,,$(suffix $(page)))/$(page)) \
   $(patsubst %,$(MANDIR)/man3/%.3,$(shell $(functions_in_page) man/*.3)) \
   $(addprefix $(EXAMPLEDIR)/,$(notdir $(wildcard man/examples/*) $(filter-out systemd/drmq-%,$(wildcard systemd/*.conf)))) \
-  $(addprefix $(UNITDIR)/,$(units)) \
+  $(addprefix $(UNITDIR)/,$(units)) $(addprefix $(SYSTEMDDIR)/,$(user_units)) \
   $(addprefix $(PKGDATADIR)/,$(monitoring_files)) $(addprefix $(DASHBOARDDIR)/,$(dashboard_names)) \
   $(SYSTEMDDIR)/catalog/drmq.catalog $(SYSUSERSDIR)/drmq.conf $(TMPFILESDIR)/drmq.conf \
   $(tools:%=$(BASHCOMPLETIONDIR)/%) $(tools:%=$(ZSHCOMPLETIONDIR)/_%) $(tools:%=$(FISHCOMPLETIONDIR)/%.fish)

@@ -52,3 +52,31 @@ is_supervised() { # TASK COMMAND
 @test "so does drmq-tasks-node" {
         is_supervised welcome "$(command -v node) node_modules/drmq/dist/command.js shop.mjs"
 }
+
+@test "at shutdown a task finishes before the gateway and the node stop, and does not run again" {
+        remove_package_defaults
+        block ini >"/etc/systemd/system/$unit"
+        override $unit ExecStart= 'ExecStart=/usr/bin/python3 -m drmq slow --processes 1' RuntimeDirectory=shop
+        cat /opt/shop/shop.py - >/opt/shop/slow.py <<'END'
+@app.task(queue="slow")
+def hold():
+    import os
+    os.system("touch /run/shop/started; until [ -e /run/shop/go ]; do sleep 0.05; done")
+END
+        systemctl start drmqd@node1 drmq-gateway@8080 $unit
+        drmq-send slow '{"task":"slow.hold","args":[]}'
+        wait_until test -e /run/shop/started
+        # Like shutdown.target, this stops them all in one transaction.
+        systemd-run -q -p "Conflicts=$unit drmq-gateway@8080.service drmqd@node1.service drmq.target drmq-nodes.target" true
+        wait_until has_property $unit SubState stop-sigterm
+        has_property drmq-gateway@8080 SubState running
+        has_property drmqd@node1 SubState running
+        touch /run/shop/go
+        wait_until has_property drmqd@node1 ActiveState inactive
+        [ "$(journal -o json JOB_TYPE=stop JOB_RESULT=done | jq -r .UNIT | grep "@.*service" | xargs)" = \
+                "$unit drmq-gateway@8080.service drmqd@node1.service" ]
+        systemctl start drmqd@node1
+        run_timeout drmq-recv slow --peek -g workers
+        expect 0
+        prints_nothing
+}
