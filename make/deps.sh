@@ -47,7 +47,7 @@ more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck flake8 mandoc
         nftables python3 user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
 manual=(mandoc python3-lxml python3-markdown-it python3-pygments)
 containers=(buildah docker-compose mmdebstrap runc umoci)
-systemd=(systemd-container dbus libnss-systemd sudo haproxy python3-boto3)
+systemd=(systemd-container dbus libnss-systemd libpam-systemd man-db sudo haproxy python3-boto3)
 portable=(binutils gcc patchelf python3 tzdata "${dashboard[@]}")
 cross=(mmdebstrap qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
 [ "$(uname -m)" != aarch64 ] || cross=(mmdebstrap qemu-user gcc-x86-64-linux-gnu libc6-dev-amd64-cross)
