@@ -19,7 +19,7 @@ teardown() { stop_drmqd "$node"; }
         old drmqctl schedules add alone jobs --every 2h --or-alter
         drmqctl schedules list --json | jq -e '.when == "every 2h, no overlap"'
         run ! old drmqctl log dump "$(drmqd_dir "$node")/data"
-        echo "$output" | tail -4 >&3
+        [[ $output == *'newer format'* ]]
 }
 
 @test "a released node rejects the flag instead of ignoring it" {

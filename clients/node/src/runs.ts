@@ -44,8 +44,7 @@ export function runsField(jobs: HeldJob[]): string {
     let task = job.source.taskAttempts ? (PLAIN_TASK.exec(value ?? "")?.[1] ?? jsonOf(taskOf(job))) : "null";
     let origin = typeof parent === "string" ? `job:${parent}` : "";
     if (task === "null") task = headerJson(named);
-    // A handler may have passed the header of its schedule on to a chained job.
-    if (task === "null" && schedule && !origin) [task, origin] = [headerJson(schedule), "schedule"];
+    if (task === "null" && schedule) [task, origin] = [headerJson(schedule), "schedule"];
     return `[${task},${due_at},${Math.round(epoch + job.begin)},${Math.round(job.ms * 1000)}${origin && `,${jsonOf(origin)}`}]`;
   });
   return `,"runs":[${runs.join()}]`;

@@ -153,7 +153,7 @@ await test("a schedule without overlap names its job", async () => {
   await queue.schedule("alone", 2, { every: "1h" });
   assert.match(tool("drmqctl", "schedules list"), /no overlap/);
   tool("drmqctl", "schedules run alone");
-  await queue.send(3, { headers: { "drmq-task": "named" } });
+  tool("drmq-send", "lonely -H drmq-task=named 3");
   const stop = new AbortController();
   let left = 2;
   await queue.work(() => void (--left === 0 && stop.abort()), { signal: stop.signal });

@@ -19,7 +19,7 @@ def run_with_headers(job: Job, task: str, times: str) -> str:
         headers = job.headers
         if name := headers.get(TASK_HEADER):
             task = reason_json(name[:NAME_MAX])
-        elif (name := headers.get(SCHEDULE_HEADER)) and not origin(job):  # a handler may pass its headers on
+        elif name := headers.get(SCHEDULE_HEADER):
             return f'{reason_json(name[:NAME_MAX])},{times},"schedule"'
     return f"{task},{times}{origin(job)}"
 

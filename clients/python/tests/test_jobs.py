@@ -255,7 +255,7 @@ def test_a_schedule_without_overlap_names_its_job(queue: drmq.Queue) -> None:
     queue.schedule("alone", 2, every="1h")
     assert "no overlap" in ctl("schedules list")
     ctl("schedules run alone")
-    queue.send(3, headers={"drmq-task": "named"})
+    subprocess.check_call(["drmq-send", "q", "-H", "drmq-task=named", "3"], timeout=WAIT)
     with queue.worker(lambda job: None):
         until(lambda: all(f'"task":"{name}"' in ctl("jobs history q --json") for name in ("alone", "named")))
     assert 'task="alone"' not in ctl("metrics")

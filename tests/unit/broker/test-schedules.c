@@ -118,6 +118,40 @@ TEST(after_an_outage_it_fires_once_and_counts_the_rest) {
         }
 }
 
+TEST(without_overlap_each_occurrence_is_fired_missed_or_skipped) {
+        Drmq__Proto__ScheduleHeader *flag = PROTO(ScheduleHeader,
+                                                  schedule_header,
+                                                  .name = "drmq-schedule-no-overlap",
+                                                  .value = { 3, (uint8_t *) "yes" });
+        struct fixture f;
+
+        set_up(&f);
+        ASSERT_EQ(change(&f,
+                         SCHEDULE_OP_ADD,
+                         PROTO(Schedule,
+                               schedule,
+                               .name = "s",
+                               .every_ms = 10000,
+                               .header = &flag,
+                               .n_header = 1)),
+                  DRMQ_ERROR_NONE);
+        run_ms(&f, 25000);
+        broker_client_end(&f.client);
+        broker_fixture_end(&f.node, /* power_cut= */ true);
+        run_ms(&f, 47000);
+        start(&f);
+        for (unsigned n_skipped = 2; n_skipped <= 3; n_skipped++) {
+                run_ms(&f, 6000);
+                expect(&f, 1, 4);
+                ASSERT_EQ(schedule_status_find(data_state(&f), 1)->skips.n, n_skipped);
+                ASSERT_EQ(f.node.broker->metrics.n_skipping_schedules, n_skipped == 3);
+        }
+        alter(&f, SCHEDULE_OP_REMOVE);
+        run_ms(&f, 2000);
+        ASSERT_EQ(f.node.broker->metrics.n_skipping_schedules, 0);
+        tear_down(&f);
+}
+
 TEST(a_pause_misses_nothing_and_a_removal_leaves_nothing) {
         struct fixture f;
 
