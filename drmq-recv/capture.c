@@ -19,12 +19,16 @@
 /* Once background processes hold this many pipes, a copier takes them over. */
 #define DETACHED_MAX 128u
 
-int capture_init(struct capture *r) {
-        *r = (struct capture){};
+int capture_init(struct capture *r, struct job_log *log) {
+        *r = (struct capture){ .log = log };
         list_init(&r->streams);
         outlet_init(&r->outlet, STDERR_FILENO, /* acks_on_write= */ true);
         r->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
         return r->epoll_fd < 0 ? -errno : 0;
+}
+
+static void stream_log(struct capture *r, struct capture_stream *s, const char *p, size_t n) {
+        job_log_write(r->log, &s->fields, "stderr", &s->rest, p, n);
 }
 
 static void stream_end(struct capture *r, struct capture_stream *s) {
@@ -34,12 +38,15 @@ static void stream_end(struct capture *r, struct capture_stream *s) {
         (void) epoll_ctl(r->epoll_fd, EPOLL_CTL_DEL, s->fd, NULL);
         fd_close(s->fd);
         s->fd = -EBADF;
+        stream_log(r, s, "", 0);
 }
 
 static void stream_free(struct capture *r, struct capture_stream *s) {
         stream_end(r, s);
         r->n_detached -= s->is_detached;
         list_remove(&s->link);
+        writer_done(&s->fields);
+        writer_done(&s->rest);
         mem_free(s);
 }
 
@@ -93,6 +100,8 @@ int capture_open(struct capture *r, struct capture_stream **ret, int *ret_fd) {
                 return k;
         }
         s->fd = fds[0];
+        writer_init_memory(&s->fields);
+        writer_init_memory(&s->rest);
         list_append(&r->streams, &s->link);
         event.data.ptr = s;
         if (fcntl(s->fd, F_SETFL, O_NONBLOCK) < 0 ||
@@ -144,7 +153,9 @@ static bool stream_read(struct capture *r, struct capture_stream *s) {
                 return false;
         }
         stream_remember(s, buffer, (size_t) n);
-        if (r->outlet.error == 0) {
+        if (r->log->takes_stderr)
+                stream_log(r, s, buffer, (size_t) n);
+        else if (r->outlet.error == 0) {
                 writer_put(&r->outlet.text, buffer, (size_t) n);
                 (void) outlet_write(&r->outlet); /* after an error, the output is discarded */
         }
@@ -154,6 +165,7 @@ static bool stream_read(struct capture *r, struct capture_stream *s) {
 void capture_drain(struct capture *r, struct capture_stream *s) {
         for (unsigned i = 0; i < DRAIN_READS_MAX && stream_read(r, s); i++)
                 ;
+        stream_log(r, s, "", 0);
 }
 
 struct capture_stream *capture_close(struct capture *r, struct capture_stream *s) {
@@ -175,7 +187,8 @@ bool capture_is_full(const struct capture *r) {
 struct pollfd capture_poll(const struct capture *r) {
         if (has_backlog(r))
                 return (struct pollfd){ .fd = STDERR_FILENO, .events = POLLOUT };
-        return (struct pollfd){ .fd = r->epoll_fd, .events = POLLIN };
+        return (struct pollfd){ .fd = job_log_is_busy(r->log) ? -1 : r->epoll_fd,
+                                .events = POLLIN };
 }
 
 void capture_run(struct capture *r) {

@@ -10,6 +10,7 @@
 #include <poll.h>
 
 #include "base/list.h"
+#include "drmq-recv/job-log.h"
 #include "drmq-recv/outlet.h"
 
 /* The standard error of one command. */
@@ -17,19 +18,21 @@ struct capture_stream {
         struct list link;
         int fd;           /* -EBADF after end of file */
         bool is_detached; /* the command has ended, but a background process still has the pipe */
+        struct writer fields, rest; /* for job_log_write() */
         size_t n_tail;
         char tail[DRMQ_FAILURE_TEXT_MAX];
 };
 
 struct capture {
         int epoll_fd;
+        struct job_log *log;
         struct outlet outlet;
         struct list streams;
         size_t n_detached;
 };
 
 /* Return: 0; a negative errno of epoll_create(2). Call capture_done() in both cases. */
-int capture_init(struct capture *r);
+int capture_init(struct capture *r, struct job_log *log);
 /* Writes what is still buffered, waiting for the reader if necessary. */
 void capture_done(struct capture *r);
 

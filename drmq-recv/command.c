@@ -8,17 +8,26 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/alloc.h"
 #include "base/fs.h"
 
-int command_init(struct command *c, const char *text, const sigset_t *mask) {
+/* The kernel's limit for one argument, with its NUL, if pages have 4 KiB. */
+#define ARGUMENT_BYTES_MAX ((size_t) 128 << 10)
+
+int command_init(struct command *c, const char *text, enum feed feed, const sigset_t *mask) {
         sigset_t defaults;
 
         assert(c);
         assert(text);
         assert(mask);
 
-        *c = (struct command){ .argv = { (char *) "sh", (char *) "-c", (char *) text } };
-        if (environment_init(&c->environment, strlen(text)) < 0)
+        *c = (struct command){ .argv = { (char *) "sh",
+                                         (char *) "-c",
+                                         (char *) text,
+                                         feed == FEED_ARG ? (char *) "sh" : NULL },
+                               .feed = feed };
+        if (environment_init(&c->environment,
+                             strlen(text) + (feed == FEED_ARG ? ARGUMENT_BYTES_MAX : 0)) < 0)
                 return -ENOMEM;
 
         /* Handlers end with exec; what is ignored would stay so. */
@@ -85,9 +94,14 @@ static int spawn(struct command *c, int input, int output, int error, pid_t *ret
         return -r;
 }
 
-int command_start(
-        struct command *c, const struct shown *m, int error_fd, pid_t *ret_pid, int *ret_output) {
+int command_start(struct command *c,
+                  const struct shown *m,
+                  const struct attempt *a,
+                  int error_fd,
+                  pid_t *ret_pid,
+                  int *ret_output) {
         _cleanup_(fd_closep) int input = -EBADF, reader = -EBADF, writer = -EBADF;
+        _cleanup_(mem_freep) char *argument = NULL;
         int fds[2], r;
 
         assert(c);
@@ -95,13 +109,25 @@ int command_start(
         assert(ret_pid);
         assert(ret_output);
 
-        r = environment_set(&c->environment, m);
+        if (c->feed == FEED_ARG) {
+                if (m->n_value >= ARGUMENT_BYTES_MAX)
+                        return -E2BIG;
+                c->argv[4] = argument =
+                        mem_asprintf("%.*s", (int) m->n_value, (const char *) m->value ?: "");
+                if (!argument || strlen(argument) < m->n_value)
+                        return argument ? -EILSEQ : -ENOMEM;
+        }
+        r = environment_set(&c->environment, m, a);
         if (r < 0)
                 return r;
 
-        input = open_value(m->value, m->n_value);
+        input = open_value(m->value, c->feed == FEED_ARG ? 0 : m->n_value);
         if (input < 0)
                 return input;
+        if (c->feed == FEED_LINE &&
+            (m->n_value == 0 || ((const char *) m->value)[m->n_value - 1] != '\n') &&
+            pwrite(input, "\n", 1, (off_t) m->n_value) < 0)
+                return -errno;
         if (pipe2(fds, O_CLOEXEC) < 0)
                 return -errno;
         reader = fds[0];

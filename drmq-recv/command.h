@@ -12,15 +12,19 @@
 
 #include "drmq-recv/environment.h"
 
+/* How the command gets the value; see --feed. */
+enum feed { FEED_RAW, FEED_LINE, FEED_ARG };
+
 struct command {
-        char *argv[4]; /* argv[2]: borrowed */
+        char *argv[6]; /* argv[2]: borrowed */
+        enum feed feed;
         struct environment environment;
         posix_spawnattr_t attributes;
 };
 
 /* @text: borrows for the life of the command. @mask: signals that it begins with blocked. Return: 0;
  * -ENOMEM. */
-int command_init(struct command *c, const char *text, const sigset_t *mask);
+int command_init(struct command *c, const char *text, enum feed feed, const sigset_t *mask);
 void command_done(struct command *c);
 
 /**
@@ -32,7 +36,11 @@ void command_done(struct command *c);
  * is typed at the terminal does.
  *
  * Return: 0; -EAGAIN there are as many processes as may be; what else posix_spawn(3), memfd_create(2)
- * and pipe(2) say.
+ * and pipe(2) say. With FEED_ARG: -EILSEQ the value contains NUL; -E2BIG it is too long.
  */
-int command_start(
-        struct command *c, const struct shown *m, int error_fd, pid_t *ret_pid, int *ret_output);
+int command_start(struct command *c,
+                  const struct shown *m,
+                  const struct attempt *a,
+                  int error_fd,
+                  pid_t *ret_pid,
+                  int *ret_output);

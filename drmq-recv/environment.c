@@ -22,7 +22,8 @@ static const char *const prefixes[] = {
         "DRMQ_TOPIC=",     "DRMQ_PARTITION=", "DRMQ_OFFSET=",
         "DRMQ_KEY=",       "DRMQ_TIMESTAMP=", "DRMQ_DELIVERY=",
         "DRMQ_HEADERS=",   HEADER_PREFIX,     "DRMQ_HEADERS_INCOMPLETE=",
-        "DRMQ_TOMBSTONE=", "DRMQ_PRIORITY=",
+        "DRMQ_TOMBSTONE=", "DRMQ_PRIORITY=",  "DRMQ_JOB=",
+        "DRMQ_ATTEMPT=",   "DRMQ_TASK=",
 };
 
 static bool describes_message(const char *variable) {
@@ -81,6 +82,14 @@ static void add_number(struct environment *e, const char *prefix, int64_t value)
 
 static bool has_nul(const void *p, size_t n) {
         return n > 0 && memchr(p, '\0', n);
+}
+
+static void add_text(struct environment *e, const char *prefix, struct run_text text) {
+        if (text.n == 0 || has_nul(text.p, text.n))
+                return;
+        writer_put_string(&e->text, prefix);
+        writer_put(&e->text, text.p, text.n);
+        end_variable(e);
 }
 
 static void add_metadata(struct environment *e, const struct shown *m) {
@@ -159,13 +168,16 @@ static bool add_header(struct environment *e, const struct shown *m, size_t i) {
         return end_if_it_fits(e, start);
 }
 
-int environment_set(struct environment *e, const struct shown *m) {
+int environment_set(struct environment *e, const struct shown *m, const struct attempt *a) {
         const size_t first = m->n_headers - MIN(m->n_headers, (size_t) HEADER_VARIABLES_MAX);
         char **next = e->variables + e->n_inherited;
         bool is_complete;
 
         e->text.n = e->n_added = 0;
         e->text.error = 0;
+        add_text(e, "DRMQ_JOB=", a->id);
+        add_text(e, "DRMQ_TASK=", a->task);
+        add_number(e, "DRMQ_ATTEMPT=", a->number);
         add_metadata(e, m);
         is_complete = add_headers_json(e, m) && first == 0;
         for (size_t i = first; i < m->n_headers; i++)

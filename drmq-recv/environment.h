@@ -7,8 +7,18 @@
  * no message can make the command fail to start.
  */
 
+#include "base/runs.h"
 #include "cli/shown.h"
 #include "cli/writer.h"
+
+/* The properties of a job that its message does not have. */
+struct attempt {
+        struct run_text id; /* empty if the job has none */
+        struct run_text task;
+        bool is_schedule; /* the task is the name of the job's schedule */
+        uint32_t number;  /* from 1 */
+        bool is_last;     /* a failure makes a dead letter */
+};
 
 struct environment {
         char **variables;   /* inherited ones, those of the current message, then NULL */
@@ -24,4 +34,4 @@ int environment_init(struct environment *e, size_t command_bytes);
 void environment_done(struct environment *e);
 
 /* Makes e->variables describe @m, until the next call. Return: 0; -ENOMEM. */
-int environment_set(struct environment *e, const struct shown *m);
+int environment_set(struct environment *e, const struct shown *m, const struct attempt *a);

@@ -3,10 +3,12 @@
 /* drmq-recv: messages out of topics. Options, and the subscriptions of who reads alone; the work is in
  * receiver.c, in share.c for consumer groups, and in format.c. */
 
+#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
-#include <systemd/sd-daemon.h>
+#include <stdlib.h>
 
+#include "api/jobs/working.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
@@ -22,6 +24,7 @@
 #include "drmq-recv/last.h"
 #include "drmq-recv/ordered.h"
 #include "drmq-recv/receiver.h"
+#include "drmq-recv/service.h"
 #include "drmq-recv/share.h"
 #include "drmq-recv/worker-file.h"
 
@@ -48,6 +51,10 @@ enum {
         ARG_TIME_LIMIT,
         ARG_SNOOZE_STATUS,
         ARG_STOP_TIMEOUT,
+        ARG_FEED,
+        ARG_CHECK,
+        ARG_END_CANCELLED,
+        ARG_PAUSE_IF_BROKEN,
         ARG_CONFIG,
         ARG_TAKE,
         ARG_PROGRESS,
@@ -106,6 +113,22 @@ static const struct option_spec options[] = {
           "stop-timeout",
           "TIME",
           "with --exec: after SIGINT or SIGTERM, end commands that still run after TIME",
+          NULL },
+        { ARG_FEED,
+          "feed",
+          "HOW",
+          "with --exec: pass the value as it is (raw, the default), with a newline (line), or as $1 (arg)",
+          "raw|line|arg" },
+        { ARG_CHECK, "check", NULL, "with --exec: exit with status 1 if a job has failed", NULL },
+        { ARG_END_CANCELLED,
+          "end-cancelled",
+          NULL,
+          "with --exec: end a command if its job is cancelled",
+          NULL },
+        { ARG_PAUSE_IF_BROKEN,
+          "pause-if-broken",
+          "TIME",
+          "with --exec: after status 126 or 127, pause for TIME instead of exiting",
           NULL },
         { ARG_CONFIG,
           "config",
@@ -402,6 +425,27 @@ static int parse_stop_timeout(const struct options *o, const char *value) {
         return r;
 }
 
+static int parse_pause(const struct options *o, const char *value) {
+        const int r = options_duration(o, value, &arg_share.worker.pause_usec);
+
+        if (r >= 0 && (arg_share.worker.pause_usec < USEC_PER_MSEC ||
+                       arg_share.worker.pause_usec > USEC_PER_HOUR))
+                return options_error(
+                        o, "Option --pause-if-broken: '%s' is not between 1ms and 1h", value);
+        return r;
+}
+
+static int parse_feed(const struct options *o, const char *value) {
+        static const char *const names[] = {
+                [FEED_RAW] = "raw", [FEED_LINE] = "line", [FEED_ARG] = "arg", NULL
+        };
+        unsigned feed = FEED_RAW;
+        const int r = options_choice(o, value, names, &feed);
+
+        arg_share.worker.feed = feed;
+        return r;
+}
+
 static int parse_setting(const struct options *o, enum drmq_group_key key, const char *value) {
         const int r = group_setting_parse(o, key, value, arg_settings + key);
 
@@ -520,6 +564,16 @@ static int parse_option(struct options *o, int id, const char *value) {
                 return parse_snooze_status(o, value);
         case ARG_STOP_TIMEOUT:
                 return parse_stop_timeout(o, value);
+        case ARG_FEED:
+                return parse_feed(o, value);
+        case ARG_CHECK:
+                arg_share.worker.checks = true;
+                return 0;
+        case ARG_END_CANCELLED:
+                arg_share.worker.ends_cancelled = true;
+                return 0;
+        case ARG_PAUSE_IF_BROKEN:
+                return parse_pause(o, value);
         case ARG_CONFIG:
                 arg_file_path = value;
                 return 0;
@@ -588,6 +642,12 @@ static int check_group_options(const struct options *o) {
                 { ARG_EXEC, "exec" },
                 { ARG_NO_COMMIT, "no-commit" },
                 { ARG_TAKE, "take" },
+        }, of_commands[] = {
+                { ARG_STOP_TIMEOUT, "stop-timeout" },
+                { ARG_TIME_LIMIT, "time-limit" },
+                { ARG_FEED, "feed" },
+                { ARG_CHECK, "check" },
+                { ARG_PAUSE_IF_BROKEN, "pause-if-broken" },
         };
         static const struct {
                 int id;
@@ -602,10 +662,11 @@ static int check_group_options(const struct options *o) {
 
         if (arg_share.worker.keeps_headers && !arg_share.worker.to)
                 return options_error(o, "--keep-headers needs --to");
-        if (arg_stop_usec > 0 && !arg_share.worker.command)
-                return options_error(o, "--stop-timeout needs --exec");
-        if (arg_share.worker.time_limit_usec > 0 && !arg_share.worker.command)
-                return options_error(o, "--time-limit needs --exec");
+        for (size_t i = 0; i < ELEMENTSOF(of_commands); i++)
+                if (options_has(o, of_commands[i].id) && !arg_share.worker.command)
+                        return options_error(o, "--%s needs --exec", of_commands[i].name);
+        if (arg_share.worker.ends_cancelled && (!arg_share.worker.command || arg_ordered))
+                return options_error(o, "--end-cancelled needs --exec, without --ordered");
         if (arg_share.worker.snooze_status > 0 && (!arg_share.worker.command || arg_ordered))
                 return options_error(o, "--snooze-status needs --exec, without --ordered");
         if (arg_peek)
@@ -737,6 +798,28 @@ static bool is_address_list(const char *text) {
         return true;
 }
 
+/* Applies a key for the login or TLS. In a service with credentials, a relative path names one of those. */
+static int apply_credential(struct options *o, int id, const char *value) {
+        const char *directory = getenv("CREDENTIALS_DIRECTORY");
+        _cleanup_(mem_freep) char *path = NULL;
+
+        if (id == OPTION_TOKEN_FILE && arg_file.settings[WORKER_USER].value)
+                return options_error(o, "A token cannot be used together with the key 'user'");
+        if ((id == OPTION_USER && options_has(o, OPTION_TOKEN_FILE)) ||
+            (id == OPTION_TOKEN_FILE && options_has(o, OPTION_USER)))
+                return 0; /* the command line has chosen the other kind of login */
+        if (id == OPTION_PASSWORD_FILE && !getenv("DRMQ_USER") &&
+            !options_has(o, OPTION_TOKEN_FILE))
+                return options_error(o, "A password needs the key 'user'");
+        if (id != OPTION_USER && directory && value[0] != '/') {
+                value = path = mem_asprintf("%s/%s", directory, value);
+                if (!path)
+                        return log_oom();
+        }
+        options_select(o, id);
+        return options_export(o, id, value);
+}
+
 /* Applies one key of the file, unless the command line has set the same thing. */
 static int apply_setting(struct options *o, enum worker_key key) {
         static const int ids[WORKER_N_KEYS] = {
@@ -750,6 +833,14 @@ static int apply_setting(struct options *o, enum worker_key key) {
                 [WORKER_STOP_TIMEOUT] = ARG_STOP_TIMEOUT,
                 [WORKER_TIME_LIMIT] = ARG_TIME_LIMIT,
                 [WORKER_SNOOZE_STATUS] = ARG_SNOOZE_STATUS,
+                [WORKER_FEED] = ARG_FEED,
+                [WORKER_END_CANCELLED] = ARG_END_CANCELLED,
+                [WORKER_USER] = OPTION_USER,
+                [WORKER_PASSWORD_FILE] = OPTION_PASSWORD_FILE,
+                [WORKER_TOKEN_FILE] = OPTION_TOKEN_FILE,
+                [WORKER_CA] = OPTION_CA,
+                [WORKER_CERT] = OPTION_CERT,
+                [WORKER_CERT_KEY] = OPTION_CERT_KEY,
         };
         const int id =
                 key >= WORKER_SETTING ? ARG_SETTING + (int) (key - WORKER_SETTING) : ids[key];
@@ -761,12 +852,17 @@ static int apply_setting(struct options *o, enum worker_key key) {
         if (key == WORKER_BROKERS && !is_address_list(value))
                 return options_error(
                         o, "'%s' is not a list of addresses (host:port,unix:/path)", value);
-        if (key == WORKER_KEEP_HEADERS && parse_bool(value, &is_on) < 0)
+        if ((key == WORKER_KEEP_HEADERS || key == WORKER_END_CANCELLED || key == WORKER_JOURNAL) &&
+            parse_bool(value, &is_on) < 0)
                 return options_error(o, "'%s' is not yes or no", value);
         if (key == WORKER_KEEP_HEADERS && is_on && !arg_share.worker.to)
                 return options_error(o, "Headers can be kept only if the key 'to' is set");
-        if (!is_on || options_has(o, id))
+        if (key == WORKER_JOURNAL) /* it has no option */
+                arg_share.worker.uses_journal = is_on;
+        if (key == WORKER_JOURNAL || !is_on || options_has(o, id))
                 return 0;
+        if (options_variable(id))
+                return apply_credential(o, id, value);
         options_select(o, id);
         return parse_option(o, id, value);
 }
@@ -962,7 +1058,7 @@ static int run_shared(void) {
                 return log_error_errno(r, "Cannot create the timer for --stop-timeout: %m");
 
         arg_share.format = &arg_format;
-        arg_share.group = arg_group;
+        arg_share.group = arg_share.worker.group = arg_group;
         arg_share.is_from_file = arg_file_path;
         arg_share.exit_at_end = arg_exit_at_end;
         arg_share.topics = (struct subscription_config){
@@ -1011,9 +1107,11 @@ static int run(void) {
         r = connect_new(arg_brokers, arg_timeout_usec, &client);
         /* The settings are valid. The service is ready even if no node is reachable yet. */
         if (arg_file_path && (r >= 0 || r == -ENOTCONN))
-                (void) sd_notify(/* unset_environment= */ 1, "READY=1");
+                service_start();
         if (r < 0)
                 return r == -EINVAL ? EXIT_USAGE : r;
+        if (arg_file_path)
+                client_set_pulse(client, service_pulse);
         if (is_shared())
                 return run_shared();
         r = drmq_consumer_new(client, &k);

@@ -19,6 +19,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "api/jobs/results.h"
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "cli/connect.h"
@@ -168,8 +169,14 @@ static int begin_message(struct ordered *o, const drmq_message *m) {
         o->n_busy++;
         o->n_bytes += shown.n_value;
         if (o->worker) {
+                const struct run_name name = message_run_name(m);
+
                 lane_hold(&o->lanes, l, USEC_INFINITY); /* I2 */
-                return worker_start(o->worker, &shown, &lease);
+                return worker_start(
+                        o->worker,
+                        &shown,
+                        &lease,
+                        (struct attempt){ .task = name.task, .number = lease.delivery });
         }
         shown.cluster_id = drmq_client_cluster_id(o->client);
         format_print(o->config->format, &o->output.text, &shown);
@@ -648,6 +655,8 @@ static int status(const struct ordered *o) {
                 return o->n > 0 && code == EXIT_FAILED ? EXIT_PARTLY : code;
         if (o->has_met_damage)
                 return EXIT_PARTLY;
+        if (o->worker && worker_fails_check(o->worker))
+                return EXIT_FAILED;
         return o->n == 0 && o->config->fail_if_empty ? EXIT_NOTHING : EXIT_DONE;
 }
 

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "api/jobs/results.h"
+#include "api/jobs/working.h"
 #include "api/queues.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -26,6 +27,7 @@
 #include "cli/shown.h"
 #include "drmq-recv/drain.h"
 #include "drmq-recv/prefetch.h"
+#include "drmq-recv/service.h"
 
 #define POLL_MESSAGES_MAX 4096u
 /* So much is printed, if there is more at hand, before it is written and acknowledged. */
@@ -151,7 +153,16 @@ static int hand_on(struct share *s, size_t i) {
         shown.due_ms = message_due_ms(m);
         drmq_member_lease(s->member, i, &lease);
         s->n_bytes += shown.n_value;
-        return s->worker ? worker_start(s->worker, &shown, &lease) : print(s, &shown, &lease);
+        if (s->worker) {
+                const struct run_name name = message_run_name(m);
+                struct attempt a = { .id = message_job_id(m),
+                                     .task = name.task,
+                                     .is_schedule = name.is_schedule };
+
+                a.number = member_attempt(s->member, i, &a.is_last);
+                return worker_start(s->worker, &shown, &lease, a);
+        }
+        return print(s, &shown, &lease);
 }
 
 /* Return: how many messages came; negative errno, logged unless it is -ECANCELED by a signal. */
@@ -250,6 +261,7 @@ static usec_t wait_usec(const struct share *s) {
         usec_t wait = MIN(drmq_client_wait_usec(s->client), progress_wait_usec(&s->progress));
 
         wait = MIN(wait, outlet_wait_usec(&s->output));
+        wait = MIN(wait, service_wait_usec());
         if (!s->is_leaving) {
                 wait = MIN(wait, usec_sub(end_check_usec(s), now));
                 wait = MIN(wait, usec_sub(s->subscription.due_usec, now));
@@ -446,6 +458,9 @@ static int begin(struct share *s) {
         const struct share_config *c = s->config;
         int r;
 
+        r = c->worker.ends_cancelled ? client_check_reports_cancelled(s->client) : 0;
+        if (r < 0)
+                return connect_error(s->client, r, "Cannot use --end-cancelled");
         r = drmq_member_new(s->client, c->group, &s->member);
         if (r < 0)
                 return connect_error(s->client, r, "Cannot join group %s", c->group);
@@ -511,6 +526,8 @@ static int status(const struct share *s, int r) {
                 return s->config->is_from_file ? EXIT_USAGE : EXIT_FAILED;
         if (s->config->is_from_file && is_conflict(r))
                 return EXIT_USAGE;
+        if (s->worker && (r >= 0 || r == -EPIPE) && worker_fails_check(s->worker))
+                return EXIT_FAILED;
         if (r == -EPIPE) /* who reads has enough */
                 return EXIT_DONE;
         if (r < 0) {

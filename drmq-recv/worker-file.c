@@ -32,6 +32,15 @@ static const char *const key_names[WORKER_SETTING] = {
         [WORKER_STOP_TIMEOUT] = "stop_timeout",
         [WORKER_TIME_LIMIT] = "time_limit",
         [WORKER_SNOOZE_STATUS] = "snooze_status",
+        [WORKER_FEED] = "feed",
+        [WORKER_END_CANCELLED] = "end_cancelled",
+        [WORKER_JOURNAL] = "journal",
+        [WORKER_USER] = "user",
+        [WORKER_PASSWORD_FILE] = "password_file",
+        [WORKER_TOKEN_FILE] = "token_file",
+        [WORKER_CA] = "ca",
+        [WORKER_CERT] = "cert",
+        [WORKER_CERT_KEY] = "cert_key",
 };
 
 /* Returns NULL for a group setting that workers cannot request. */
@@ -55,7 +64,7 @@ static _printf_(3, 4) int reject(struct worker_file *f, unsigned line, const cha
 }
 
 static int reject_key(struct worker_file *f, const struct ini_line *line) {
-        char known[200];
+        char known[384];
         size_t n = 0;
 
         for (size_t i = 0; i < WORKER_N_KEYS; i++) {

@@ -21,6 +21,15 @@ enum worker_key {
         WORKER_STOP_TIMEOUT,
         WORKER_TIME_LIMIT,
         WORKER_SNOOZE_STATUS,
+        WORKER_FEED,
+        WORKER_END_CANCELLED,
+        WORKER_JOURNAL,
+        WORKER_USER,
+        WORKER_PASSWORD_FILE,
+        WORKER_TOKEN_FILE,
+        WORKER_CA,
+        WORKER_CERT,
+        WORKER_CERT_KEY,
         WORKER_SETTING, /* plus an enum drmq_group_key */
         WORKER_N_KEYS = WORKER_SETTING + DRMQ_GROUP_KEYS,
 };
@@ -35,7 +44,7 @@ struct worker_file {
         struct worker_setting settings[WORKER_N_KEYS];
         char **topics; /* the words of the key "topic" */
         size_t n_topics;
-        char error[320];
+        char error[512];
         unsigned error_line; /* 0 if the error concerns the whole file */
 };
 

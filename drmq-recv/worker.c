@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include "api/jobs/results.h"
+#include "api/jobs/working.h"
 #include "base/text/plural.h"
 #include "base/bytes.h"
 #include "base/alloc.h"
@@ -37,6 +38,9 @@
 #include "drmq-recv/family.h"
 #include "drmq-recv/guard.h"
 #include "drmq-recv/capture.h"
+#include "drmq-recv/failed-jobs.h"
+#include "drmq-recv/service.h"
+#include "drmq-recv/spool.h"
 
 /* Exit statuses with a meaning; 126 and 127 are the shell's (sh(1), "EXIT STATUS"). */
 #define STATUS_REJECT 100
@@ -70,8 +74,24 @@
 #define ROOM_CHECK_USEC (500 * USEC_PER_MSEC)
 /* The result of settling a job whose output has no room yet. */
 #define AWAITS_ROOM 1
-/* Descriptors that are needed in addition to two per job. */
+/* Descriptors that are needed in addition to three per job. */
 #define OTHER_FDS 256u
+/* A job whose command cannot be run is declined once this many of its deliveries have not been attempts. */
+#define DECLINE_AFTER 3u
+#define DECLINE_USEC_MAX USEC_PER_MINUTE
+#define CANCEL_CHECK_USEC USEC_PER_SEC
+
+enum outcome {
+        JOB_RELEASED,
+        JOB_DONE,
+        JOB_FAILED,
+        JOB_DEAD,
+        JOB_SNOOZED,
+        JOB_CANCELLED,
+        JOB_DECLINED
+};
+static const char *const outcome_names[] = { "released", "done",      "failed",  "dead",
+                                             "snoozed",  "cancelled", "declined" };
 
 struct job {
         struct list in_ended;
@@ -83,7 +103,13 @@ struct job {
         usec_t started_usec;
         usec_t grace_end_usec; /* set if its shell may have ended by a stop signal; pid is still set */
         usec_t signal_usec;    /* when the time limit causes the next signal */
-        bool is_overdue;       /* it has exceeded the time limit */
+        bool is_overdue;       /* it has exceeded the time limit, or is cancelled */
+        bool is_cancelled, is_last_attempt;
+        uint32_t attempt;
+        enum outcome outcome;
+        const char *why_unfit; /* set if the value cannot be passed to the command */
+        struct spool spool;    /* the output that precedes the one in memory */
+        struct writer rest;    /* for job_log_write() */
         bool is_busy;
         bool has_printed;
         unsigned priority;
@@ -115,7 +141,12 @@ struct worker {
         struct command command;
         struct guard guard;
         struct capture capture;
-        int child_fd; /* signalfd(2): a command has ended */
+        struct job_log log;
+        struct failed_jobs failures;
+        usec_t resume_usec; /* the end of the pause of --pause-if-broken, or 0 */
+        usec_t cancel_usec; /* when to ask for cancelled jobs next */
+        int spool_error;    /* why a running command became the speaker, until that is logged */
+        int child_fd;       /* signalfd(2): a command has ended */
         sigset_t old_mask;
         struct job *jobs;
         unsigned n_jobs, n_busy;       /* n_jobs: fewer than asked for, where more do not start */
@@ -138,7 +169,7 @@ struct worker {
 };
 
 static void raise_fd_limit(unsigned n_jobs) {
-        const rlim_t needed = 2 * (rlim_t) n_jobs + OTHER_FDS;
+        const rlim_t needed = 3 * (rlim_t) n_jobs + OTHER_FDS;
         struct rlimit limit;
 
         if (getrlimit(RLIMIT_NOFILE, &limit) < 0 || limit.rlim_cur >= needed)
@@ -177,7 +208,8 @@ int worker_new(const struct worker_config *config,
         raise_fd_limit(config->n_jobs);
         /* If nobody reaped a command's orphans, its process group would never become empty. */
         (void) prctl(PR_SET_CHILD_SUBREAPER, 1);
-        r = capture_init(&w->capture);
+        job_log_init(&w->log, config->uses_journal);
+        r = capture_init(&w->capture, &w->log);
 
         /* Who started us may have it ignored; then nobody would be told. */
         (void) signal(SIGCHLD, SIG_DFL);
@@ -188,13 +220,14 @@ int worker_new(const struct worker_config *config,
         if (r >= 0)
                 r = w->child_fd < 0 ? -errno : guard_start(&w->guard, config->n_jobs);
         if (r >= 0)
-                r = command_init(&w->command, config->command, &w->old_mask);
+                r = command_init(&w->command, config->command, config->feed, &w->old_mask);
 
         w->jobs = new0(struct job, config->n_jobs);
         w->polled = new0(struct job *, config->n_jobs);
         for (unsigned i = 0; w->jobs && i < config->n_jobs; i++) {
                 list_init(&w->jobs[i].in_ended);
                 w->jobs[i].output_fd = -EBADF;
+                writer_init_memory(&w->jobs[i].rest);
         }
         if (r < 0 || !w->jobs || !w->polled) {
                 worker_free(w);
@@ -215,9 +248,13 @@ struct worker *worker_free(struct worker *w) {
                 mem_free(w->jobs[i].headers);
                 byte_writer_done(&w->jobs[i].result);
                 family_done(&w->jobs[i].family);
+                spool_done(&w->jobs[i].spool);
+                writer_done(&w->jobs[i].rest);
         }
         guard_done(&w->guard);
         capture_done(&w->capture);
+        job_log_done(&w->log);
+        failed_jobs_done(&w->failures);
         mem_free(w->jobs);
         mem_free(w->polled);
         command_done(&w->command);
@@ -227,8 +264,8 @@ struct worker *worker_free(struct worker *w) {
 }
 
 bool worker_is_full(const struct worker *w) {
-        return w->n_busy >= w->n_jobs || w->full_usec > 0 ||
-               outlet_backlog(w->outlet) > BACKLOG_BYTES ||
+        return w->n_busy >= w->n_jobs || w->full_usec > 0 || w->resume_usec > 0 ||
+               job_log_is_full(&w->log) || outlet_backlog(w->outlet) > BACKLOG_BYTES ||
                /* These commands have succeeded, but would run again if the reader went away. */
                outlet_n_unwritten(w->outlet) > w->n_jobs || capture_is_full(&w->capture);
 }
@@ -253,6 +290,32 @@ bool worker_is_broken(const struct worker *w) {
         return w->is_broken;
 }
 
+bool worker_fails_check(const struct worker *w) {
+        if (w->failures.n > 0)
+                log_error("%" PRIu64 " %s failed",
+                          w->failures.n,
+                          plural(w->failures.n, "job has", "jobs have"));
+        return w->failures.n > 0;
+}
+
+/* Returns the next job to settle. A job that has printed something waits for the speaker. */
+static struct job *next_ended(const struct worker *w) {
+        LIST_FOREACH((struct list *) &w->ended, j, struct job, in_ended)
+                if (j == w->speaker ? j->spool.size == 0 : !w->speaker || !j->has_printed)
+                        return j;
+        return NULL;
+}
+
+static bool may_replay(const struct worker *w) {
+        return w->speaker && w->speaker->spool.size > 0 &&
+               (outlet_backlog(w->outlet) < BACKLOG_BYTES || w->outlet->error < 0);
+}
+
+static bool is_newly_cancelled(const struct worker *w, const struct job *j) {
+        return w->config->ends_cancelled && !j->is_overdue &&
+               member_is_cancelled(w->member, &j->lease);
+}
+
 static usec_t proof_wait_usec(const struct worker *w) {
         if (w->is_proven || w->n_busy == 0)
                 return USEC_INFINITY;
@@ -261,11 +324,17 @@ static usec_t proof_wait_usec(const struct worker *w) {
 
 usec_t worker_wait_usec(const struct worker *w) {
         usec_t usec = MIN(proof_wait_usec(w), w->n_stopped > 0 ? STOP_CHECK_USEC : USEC_INFINITY);
-        usec_t signal_usec = w->retry_usec ?: USEC_INFINITY;
+        usec_t signal_usec = MIN(w->retry_usec ?: USEC_INFINITY, w->resume_usec ?: USEC_INFINITY);
 
-        for (unsigned i = 0; w->config->time_limit_usec > 0 && i < w->config->n_jobs; i++)
+        if (may_replay(w) || (w->retry_usec == 0 && next_ended(w)))
+                return 0;
+        if (w->config->ends_cancelled && w->n_busy > 0)
+                signal_usec = MIN(signal_usec, w->cancel_usec);
+        for (unsigned i = 0; i < w->config->n_jobs; i++)
                 if (w->jobs[i].pid > 0)
-                        signal_usec = MIN(signal_usec, w->jobs[i].signal_usec);
+                        signal_usec = MIN(
+                                signal_usec,
+                                is_newly_cancelled(w, w->jobs + i) ? 0 : w->jobs[i].signal_usec);
         if (signal_usec != USEC_INFINITY)
                 usec = MIN(usec, usec_sub(signal_usec, now_monotonic_usec()));
         return usec;
@@ -313,7 +382,9 @@ static _printf_(3, 4) void tell_failure(struct worker *w,
         char what[128], others[48] = "";
         va_list ap;
 
-        if (w->failure_usec > 0 && usec_sub(now, w->failure_usec) < FAILURE_USEC) {
+        if (j->outcome != JOB_DEAD && j->outcome != JOB_DECLINED && j->outcome != JOB_CANCELLED &&
+            !w->log.takes_stderr && w->failure_usec > 0 &&
+            usec_sub(now, w->failure_usec) < FAILURE_USEC) {
                 w->n_silent++;
                 return;
         }
@@ -328,7 +399,7 @@ static _printf_(3, 4) void tell_failure(struct worker *w,
                                 w->n_silent,
                                 plural(w->n_silent, "failure", "failures"));
         log_warning("Message %" PRIu64 " of %s/%" PRIu32 "%s%s, delivery %" PRIu32
-                    ": the command %s%s",
+                    ": the command %s%s%s",
                     j->lease.offset,
                     j->topic,
                     j->partition,
@@ -336,6 +407,7 @@ static _printf_(3, 4) void tell_failure(struct worker *w,
                     j->task,
                     j->lease.delivery,
                     what,
+                    j->outcome == JOB_DEAD ? "; the message becomes a dead letter" : "",
                     others);
         w->failure_usec = now;
         w->n_silent = 0;
@@ -369,10 +441,11 @@ static int report_failure(struct worker *w, const struct job *j, bool reject) {
 static int fail_because(struct worker *w, struct job *j, const char *what) {
         char line[512];
 
+        j->outcome = j->is_last_attempt || j->why_unfit ? JOB_DEAD : JOB_FAILED;
         tell_failure(w, j, "%s", what);
         (void) snprintf(line, sizeof(line), "drmq-recv: the command %s\n", what);
         capture_note(j->errors, line);
-        return report_failure(w, j, /* reject= */ false);
+        return report_failure(w, j, /* reject= */ j->why_unfit);
 }
 
 bool worker_may_await_room(const struct worker_config *config, usec_t since_usec) {
@@ -385,6 +458,7 @@ static int await_room(struct worker *w, const struct job *j) {
         const char *what = w->config->to ? "output" : "result";
         int r;
 
+        service_status.problem = "Waiting for room";
         if (w->full_usec == 0) {
                 w->full_usec = now_monotonic_usec();
                 log_warning("Waiting for room for the %s of message %" PRIu64 " of %s/%" PRIu32
@@ -437,6 +511,7 @@ static int ack_with_output(struct worker *w, struct job *j) {
         if (r == -ENOSPC)
                 return await_room(w, j);
         if (r == -ESTALE) {
+                j->outcome = JOB_RELEASED;
                 tell_failure(w, j, "finished after the lease expired, so its output was not sent");
                 return 0;
         }
@@ -500,9 +575,11 @@ static int ack_with_result(struct worker *w, struct job *j) {
                 w->member,
                 &j->lease,
                 &(struct job_result){ j->result.data, j->result.size, j->keep_result_ms });
-        if (r == -ESTALE)
+        if (r == -ESTALE) {
+                j->outcome = JOB_RELEASED;
                 tell_failure(
                         w, j, "finished after the lease expired, so its result was not stored");
+        }
         if (r >= 0 || r == -ESTALE)
                 return 0;
         if (r == -ECANCELED)
@@ -517,6 +594,7 @@ static int ack_with_result(struct worker *w, struct job *j) {
 }
 
 static int succeed(struct worker *w, struct job *j) {
+        j->outcome = JOB_DONE;
         if (j->keep_result_ms > 0)
                 return ack_with_result(w, j);
         if (w->config->to && j->n_output > 0)
@@ -525,24 +603,62 @@ static int succeed(struct worker *w, struct job *j) {
                 return forward_empty(w, j);
         if (!j->has_printed)
                 return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_ACK));
-        if (w->outlet->error < 0) /* nobody has read it */
+        if (w->outlet->error < 0) { /* nobody has read it */
+                j->outcome = JOB_RELEASED;
                 return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_RELEASE));
+        }
         return outlet_expect(w->outlet, &j->lease) < 0 ? log_oom() : 0; /* I2 */
 }
 
+/* Lets the other jobs overtake this one, with the delays that task workers use for an unknown task. */
+static int decline(struct worker *w, struct job *j) {
+        const unsigned exponent = MIN(j->lease.delivery, 20U);
+        const usec_t usec = MIN(USEC_PER_SEC << exponent, DECLINE_USEC_MAX);
+        const size_t n = MIN(j->errors->n_tail, (size_t) 900);
+        char delay[FORMAT_MAX], reason[DRMQ_FAILURE_TEXT_MAX];
+        int r;
+
+        j->outcome = JOB_DECLINED;
+        tell_failure(
+                w,
+                j,
+                "exited with status %d; the job is left to another worker, and is due again in %s",
+                exit_status(j->status),
+                format_duration(delay, usec));
+        (void) snprintf(reason,
+                        sizeof(reason),
+                        "The command cannot be run (exit status %d)%s%.*s",
+                        exit_status(j->status),
+                        n > 0 ? ": " : "",
+                        (int) n,
+                        j->errors->tail + j->errors->n_tail - n);
+        r = member_decline(w->member, &j->lease, usec, reason);
+        return settled(w, j, r == -ESTALE ? 0 : r);
+}
+
 static int cannot_run(struct worker *w, struct job *j, int status) {
-        if (!w->is_broken)
+        const bool declines = w->member && j->lease.delivery + 1 >= j->attempt + DECLINE_AFTER;
+
+        if (!w->is_broken && w->resume_usec == 0)
                 log_error("The command cannot be run (exit status %d, %s): %s",
                           status,
                           status == STATUS_NOT_FOUND ? "not found" : "not executable",
                           w->config->command);
-        w->is_broken = true;
-        return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_RELEASE));
+        w->is_broken = w->is_broken || w->config->pause_usec == 0;
+        service_status.problem = "The command cannot be run";
+        /* Declined jobs keep coming back. With full pauses, a few dozen of them would leave no time for the others. */
+        if (!w->is_broken)
+                w->resume_usec =
+                        usec_add(now_monotonic_usec(), w->config->pause_usec / (declines ? 10 : 1));
+        if (w->config->checks)
+                failed_jobs_note(&w->failures, &j->lease, /* has_failed= */ true);
+        return declines ? decline(w, j) : settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_RELEASE));
 }
 
 static int fail(struct worker *w, struct job *j) {
         if (j->is_too_large)
                 return fail_because(w, j, "printed more than the 8M limit for a message");
+        j->outcome = j->is_last_attempt ? JOB_DEAD : JOB_FAILED;
         if (WIFSIGNALED(j->status))
                 tell_failure(w,
                              j,
@@ -569,19 +685,34 @@ static int fail_overdue(struct worker *w, struct job *j) {
 static int judge(struct worker *w, struct job *j) {
         int status = WIFEXITED(j->status) ? WEXITSTATUS(j->status) : -1;
 
+        j->outcome = JOB_RELEASED;
+        if (j->why_unfit)
+                return fail_because(w, j, j->why_unfit);
+        if (j->is_cancelled) { /* the broker ends a cancelled job when it is returned */
+                j->outcome = JOB_CANCELLED;
+                tell_failure(w, j, "was ended because the job is cancelled");
+                return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_RELEASE));
+        }
         if (j->is_overdue)
                 return fail_overdue(w, j);
         if ((status == STATUS_NOT_FOUND || status == STATUS_NOT_EXECUTABLE) && !j->is_excused)
                 return cannot_run(w, j, status);
 
         w->is_proven = true;
+        service_status.problem = NULL;
         if (status == 0 && !j->is_too_large)
                 return succeed(w, j);
-        if (status > 0 && status == w->config->snooze_status)
+        if (status > 0 && status == w->config->snooze_status) {
+                j->outcome = JOB_SNOOZED;
                 return settled(
                         w, j, drmq_member_snooze(w->member, &j->lease, 1, w->config->snooze_usec));
-        if (status == STATUS_REJECT)
+        }
+        if (status == STATUS_REJECT) {
+                j->outcome = JOB_DEAD;
+                if (w->member) /* an ordered group logs it once the letter is written */
+                        tell_failure(w, j, "exited with status %d", status);
                 return report_failure(w, j, /* reject= */ true);
+        }
         if (j->is_excused)
                 return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_RELEASE));
         return fail(w, j);
@@ -608,7 +739,34 @@ static void job_clear(struct worker *w, struct job *j) {
         job_forget_message(w, j);
         j->n_output = 0;
         j->is_busy = j->has_printed = j->is_too_large = j->is_excused = j->is_overdue = false;
-        w->n_busy--;
+        j->is_cancelled = false;
+        service_status.n_running = --w->n_busy;
+}
+
+/* Counts the outcome of a job that is settled, and logs it to the journal. */
+static void job_record(struct worker *w, struct job *j) {
+        const bool has_failed = j->outcome == JOB_FAILED || j->outcome == JOB_DEAD;
+        struct writer *fields = &j->errors->fields;
+        const size_t n_fields = fields->n;
+        char duration[FORMAT_MAX];
+
+        service_status.n_succeeded += j->outcome == JOB_DONE;
+        service_status.n_failed += has_failed;
+        if (w->config->checks && (has_failed || j->outcome == JOB_DONE))
+                failed_jobs_note(&w->failures, &j->lease, has_failed);
+        if (!w->log.takes_stderr)
+                return;
+        job_log_field(fields, "DRMQ_OUTCOME", run_text_of(outcome_names[j->outcome]));
+        job_log_number(fields, "DRMQ_EXIT_STATUS", (uint64_t) exit_status(j->status));
+        job_log_number(fields, "DRMQ_DURATION_USEC", j->run.duration_usec);
+        log_info("Job %" PRIu32 ":%" PRIu64 " of %s ended with status %d after %s: %s",
+                 j->partition,
+                 j->lease.offset,
+                 j->topic,
+                 exit_status(j->status),
+                 format_duration(duration, j->run.duration_usec),
+                 outcome_names[j->outcome]);
+        fields->n = n_fields; /* a background process may print more */
 }
 
 /* Says what has become of a message whose command has ended. */
@@ -622,7 +780,11 @@ static int job_settle(struct worker *w, struct job *j) {
         client_set_waits_for_space(w->client, false);
         if (!w->config->on_outcome)
                 member_note_run(w->member, &j->lease, &j->run);
+        w->log.context = &j->errors->fields;
         r = judge(w, j);
+        if (r == 0)
+                job_record(w, j);
+        w->log.context = NULL;
         client_set_waits_for_space(w->client, true);
         interrupt_hold(false);
         w->retry_usec = r == AWAITS_ROOM ? now_monotonic_usec() + ROOM_CHECK_USEC : 0;
@@ -638,18 +800,35 @@ static int job_settle(struct worker *w, struct job *j) {
 
 /* ---- Output ---- */
 
-/* What is kept of a job's output goes out. */
+/* Makes @j the speaker, and passes on its kept output, as far as the outlet has room for its spool. */
 static int job_speak(struct worker *w, struct job *j) {
+        w->speaker = j;
+        if (w->outlet->error < 0)
+                spool_done(&j->spool);
+        while (may_replay(w))
+                if (spool_replay(&j->spool, &w->outlet->text) < 0)
+                        w->outlet->error = log_error_errno(
+                                -EIO, "Cannot read a command's output from %s", spool_directory());
+        if (j->spool.size > 0)
+                return 0;
         writer_put(&w->outlet->text, j->output, j->n_output);
         j->n_output = 0;
         return w->outlet->text.error < 0 ? log_oom() : 0;
 }
 
+static bool logs_output(const struct worker *w) {
+        return w->log.takes_stdout && !w->config->to;
+}
+
 static int job_print(struct worker *w, struct job *j, const char *p, size_t n) {
-        j->has_printed = true;
         if (j->keep_result_ms > 0)
                 byte_writer_bytes(&j->result, p, n);
-        if (w->speaker == j) { /* I3 */
+        if (logs_output(w)) {
+                job_log_write(&w->log, &j->errors->fields, "stdout", &j->rest, p, n);
+                return 0;
+        }
+        j->has_printed = true;
+        if (w->speaker == j && j->spool.size == 0) { /* I3 */
                 writer_put(&w->outlet->text, p, n);
                 return w->outlet->text.error < 0 ? log_oom() : 0;
         }
@@ -693,41 +872,58 @@ static int job_read(struct worker *w, struct job *j, size_t n_max) {
 static bool job_is_heard(const struct worker *w, const struct job *j) {
         if (j->output_fd < 0)
                 return false;
+        if (logs_output(w))
+                return !job_log_is_busy(&w->log);
         if (w->speaker == j)
-                return outlet_backlog(w->outlet) < BACKLOG_BYTES;
+                return j->spool.size == 0 && outlet_backlog(w->outlet) < BACKLOG_BYTES;
         return w->config->to || j->n_output < JOB_OUTPUT_KEPT;
 }
 
-/* Whose turn it is to be settled: nobody's while somebody speaks. */
-static struct job *next_ended(const struct worker *w) {
-        if (w->speaker)
-                return w->speaker->pid == 0 ? w->speaker : NULL;
-        return list_first(&w->ended, struct job, in_ended);
-}
+/* Moves large outputs to their spools. Returns a running job that has to become the speaker instead, or NULL. */
+static struct job *spool_outputs(struct worker *w) {
+        if (w->config->n_jobs == 1)
+                return w->jobs->pid > 0 ? w->jobs : NULL;
+        for (struct job *j = w->jobs; j < w->jobs + w->config->n_jobs; j++) {
+                int r;
 
-/* Gives the floor: first to who has ended, then to who has more to say than is kept. */
-static int worker_moderate(struct worker *w) {
-        struct job *j;
-        int r;
-
-        while ((j = next_ended(w)) && now_monotonic_usec() >= w->retry_usec) {
-                r = w->config->to ? 0 : job_speak(w, j);
+                if (j->pid == 0 || j == w->speaker || j->n_output < JOB_OUTPUT_KEPT)
+                        continue;
+                r = spool_append(&j->spool, j->output, j->n_output);
                 if (r >= 0)
-                        r = job_settle(w, j);
-                if (r < 0)
-                        return r;
-        }
-        if (w->speaker || w->config->to || w->retry_usec > 0)
-                return 0;
-
-        for (unsigned i = 0; i < w->config->n_jobs; i++) {
-                j = &w->jobs[i];
-                if (j->pid > 0 && (j->n_output >= JOB_OUTPUT_KEPT || w->config->n_jobs == 1)) {
-                        w->speaker = j;
-                        return job_speak(w, j);
+                        j->n_output = 0;
+                else if (!w->speaker) {
+                        w->spool_error = r;
+                        return j;
                 }
         }
-        return 0;
+        return NULL;
+}
+
+/* Prints and settles the jobs that have ended, and then makes room for the output of the others. */
+static int worker_moderate(struct worker *w) {
+        int r = w->speaker ? job_speak(w, w->speaker) : 0;
+        struct job *j;
+
+        while (r >= 0 && (j = next_ended(w)) && now_monotonic_usec() >= w->retry_usec) {
+                r = w->config->to || !j->has_printed ? 0 : job_speak(w, j);
+                if (r >= 0 && j->spool.size == 0)
+                        r = job_settle(w, j);
+        }
+        if (r < 0 || w->config->to || w->retry_usec > 0)
+                return r;
+        if (w->spool_error < 0 && w->speaker && w->speaker->pid > 0 && !list_is_empty(&w->ended) &&
+            w->outlet->error == 0) {
+                (void) log_warning_errno(w->spool_error,
+                                         "Other jobs wait for message %" PRIu64 " of %s/%" PRIu32
+                                         ", whose output cannot be kept in %s: %m",
+                                         w->speaker->lease.offset,
+                                         w->speaker->topic,
+                                         w->speaker->partition,
+                                         spool_directory());
+                w->spool_error = 0;
+        }
+        j = spool_outputs(w);
+        return j ? job_speak(w, j) : 0;
 }
 
 /* ---- Processes ---- */
@@ -750,6 +946,7 @@ static int job_end(struct worker *w, struct job *j) {
                 n_left -= (int) n;
         }
         job_stop_listening(j);
+        job_log_write(&w->log, &j->errors->fields, "stdout", &j->rest, "", 0);
         list_append(&w->ended, &j->in_ended);
         return r;
 }
@@ -829,17 +1026,25 @@ static int worker_check_stopped(struct worker *w) {
         return 0;
 }
 
-/* Sends SIGTERM, and later SIGKILL, to the process groups of commands that exceed the time limit. */
+/* Sends SIGTERM, and later SIGKILL, to the process groups of commands that exceed the time limit or are cancelled. */
 static void worker_check_time_limit(struct worker *w) {
         _cleanup_(lineage_done) struct lineage lineage = {};
         const usec_t now = now_monotonic_usec();
 
         for (struct job *j = w->jobs; j < w->jobs + w->config->n_jobs; j++) {
+                if (j->pid > 0 && is_newly_cancelled(w, j)) {
+                        j->is_cancelled = true;
+                        j->signal_usec = now;
+                }
                 if (j->pid == 0 || now < j->signal_usec)
                         continue;
                 family_signal(&j->family, j->pid, &lineage, j->is_overdue ? SIGKILL : SIGTERM);
                 j->signal_usec = j->is_overdue ? USEC_INFINITY : now + TIME_LIMIT_KILL_USEC;
                 j->is_overdue = true;
+        }
+        if (w->config->ends_cancelled && w->n_busy > 0 && now >= w->cancel_usec) {
+                member_ask_cancelled(w->member);
+                w->cancel_usec = now + CANCEL_CHECK_USEC;
         }
 }
 
@@ -913,16 +1118,39 @@ static int job_keep_headers(struct worker *w, struct job *j, const struct shown 
         return 0;
 }
 
-static int job_spawn(struct worker *w, struct job *j, const struct shown *m) {
+/* If the value is unfit for the command, it succeeds without a process. */
+static int job_spawn(struct worker *w, struct job *j, const struct shown *m, struct attempt a) {
         _cleanup_(fd_closep) int error_fd = -EBADF;
+        char position[40];
         int r;
 
         r = capture_open(&w->capture, &j->errors, &error_fd);
-        if (r >= 0)
-                r = command_start(&w->command, m, error_fd, &j->pid, &j->output_fd);
-        if (r >= 0)
-                w->guard.groups[j - w->jobs] = j->pid;
-        return r;
+        if (r < 0)
+                return r;
+        (void) snprintf(
+                position, sizeof(position), "%" PRIu32 ":%" PRIu64, m->partition, m->offset);
+        if (a.id.n == 0)
+                a.id = run_text_of(position);
+        if (w->config->uses_journal) {
+                struct writer *fields = &j->errors->fields;
+
+                job_log_field(fields, "DRMQ_JOB", a.id);
+                job_log_field(fields, "DRMQ_POSITION", run_text_of(position));
+                job_log_field(fields, "DRMQ_TOPIC", run_text_of(m->topic));
+                job_log_field(fields, "DRMQ_GROUP", run_text_of(w->config->group));
+                job_log_field(fields, "DRMQ_TASK", a.task);
+                job_log_number(fields, "DRMQ_ATTEMPT", a.number);
+        }
+        r = command_start(&w->command, m, &a, error_fd, &j->pid, &j->output_fd);
+        w->guard.groups[j - w->jobs] = j->pid = r < 0 ? 0 : j->pid;
+        j->why_unfit = NULL;
+        if (w->config->feed != FEED_ARG || (r != -EILSEQ && r != -E2BIG))
+                return r;
+        j->why_unfit = r == -EILSEQ ? "cannot take a value with a NUL byte as an argument"
+                                    : "cannot take so long a value as an argument";
+        j->status = W_EXITCODE(STATUS_REJECT, 0);
+        list_append(&w->ended, &j->in_ended);
+        return 0;
 }
 
 static uint64_t keep_result_ms(const struct shown *m) {
@@ -938,7 +1166,10 @@ static uint64_t keep_result_ms(const struct shown *m) {
         return 0;
 }
 
-int worker_start(struct worker *w, const struct shown *m, const struct drmq_lease *lease) {
+int worker_start(struct worker *w,
+                 const struct shown *m,
+                 const struct drmq_lease *lease,
+                 struct attempt a) {
         struct job *j = w->jobs;
         int r;
 
@@ -947,6 +1178,11 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
         assert(lease);
         assert(w->n_busy < w->config->n_jobs);
 
+        if (w->config->ends_cancelled &&
+            member_is_cancelled(w->member, lease)) { /* while it was prefetched */
+                r = report(w, lease, DRMQ_OUTCOME_RELEASE);
+                return r < 0 ? connect_error(w->client, r, "Cannot release a message") : 0;
+        }
         while (j->is_busy)
                 j++;
 
@@ -958,7 +1194,7 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
         }
         if (w->config->keeps_headers && m->n_headers > 0 && job_keep_headers(w, j, m) < 0)
                 return log_oom();
-        r = job_spawn(w, j, m);
+        r = job_spawn(w, j, m, a);
         if (r < 0) {
                 j->pid = 0;
                 job_forget_message(w, j);
@@ -967,6 +1203,8 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
 
         j->is_busy = true;
         j->lease = *lease;
+        j->attempt = a.number;
+        j->is_last_attempt = a.is_last;
         j->keep_result_ms = keep_result_ms(m);
         if (j->keep_result_ms > 0 && (w->config->on_outcome || w->config->to)) {
                 if (!w->has_warned_of_result)
@@ -986,20 +1224,23 @@ int worker_start(struct worker *w, const struct shown *m, const struct drmq_leas
         j->is_empty = m->n_value == 0;
         (void) snprintf(j->topic, sizeof(j->topic), "%s", m->topic);
         j->started_usec = now_monotonic_usec();
-        run_text_format(run_task_of(m->value, m->n_value), j->task, sizeof(j->task));
+        run_text_format(a.task, j->task, sizeof(j->task));
         j->run = (struct run_report){ .task = run_text_of(j->task),
+                                      .origin = run_text_of(a.is_schedule ? RUN_ORIGIN_SCHEDULE
+                                                                          : NULL),
                                       .due_ms = MIN((uint64_t) m->due_ms, RUN_NUMBER_MAX - 1),
                                       .started_ms = (uint64_t) now_wall_ms() };
         j->signal_usec = usec_add(j->started_usec, w->config->time_limit_usec ?: USEC_INFINITY);
         if (w->first_usec == 0)
                 w->first_usec = j->started_usec;
-        w->n_busy++;
+        service_status.n_running = ++w->n_busy;
         return 0;
 }
 
 size_t worker_polls(struct worker *w, struct pollfd *polls) {
         polls[0] = (struct pollfd){ .fd = w->child_fd, .events = POLLIN };
         polls[1] = capture_poll(&w->capture);
+        polls[2] = job_log_poll(&w->log);
         w->n_polled = 0;
         for (unsigned i = 0; i < w->config->n_jobs; i++) {
                 struct job *j = &w->jobs[i];
@@ -1038,12 +1279,16 @@ int worker_look(struct worker *w, const struct pollfd *polls) {
                 if (r < 0)
                         return r;
         }
-        if (w->config->time_limit_usec > 0)
+        if (polls[2].revents)
+                job_log_run(&w->log);
+        if (w->resume_usec > 0 && now_monotonic_usec() >= w->resume_usec)
+                w->resume_usec = 0;
+        if (w->config->time_limit_usec > 0 || w->config->ends_cancelled)
                 worker_check_time_limit(w);
         r = worker_check_stopped(w);
         if (r < 0)
                 return r;
-        if (w->outlet->error < 0 && !w->config->to)
+        if (w->outlet->error < 0 && !w->config->to && !logs_output(w))
                 worker_silence(w);
         if (proof_wait_usec(w) == 0)
                 w->is_proven = true; /* one that runs for so long can be run */

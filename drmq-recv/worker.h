@@ -6,10 +6,10 @@
  * acknowledged, 100 it goes to the dead letters, 126 and 127 say that the command could not be run, all
  * else is a failure. So is a command that exceeds the time limit, whatever its exit status.
  *
- * What commands print goes to the outlet, one command's behind the other's: whoever has the floor speaks,
- * and all that it prints passes at once. The others are kept, up to JOB_OUTPUT_KEPT bytes; one that
- * prints more waits, and has the floor next. So ten gigabytes take no more memory than ten bytes. Or it
- * goes to a topic, in one entry of the log with the acknowledgement.
+ * The outputs of commands go to the outlet one after another. Parallel commands keep theirs until they end, in memory up
+ * to JOB_OUTPUT_KEPT bytes and then in a spool. If there is no room in the spool, a command becomes the speaker, whose
+ * output passes at once while the others wait. Output can instead go to the journal, or to a topic, in one entry of the
+ * log with the acknowledgement.
  *
  * It never waits: the caller's loop does, for what worker_polls() names.
  */
@@ -18,6 +18,7 @@
 
 #include "base/time.h"
 #include "cli/shown.h"
+#include "drmq-recv/command.h"
 #include "drmq-recv/outlet.h"
 #include "drmq.h"
 
@@ -26,12 +27,17 @@
 /* The library's limit. */
 #define MESSAGE_BYTES_MAX ((size_t) 8 << 20)
 /* Descriptors that worker_polls() names in addition to one per job. */
-#define WORKER_POLLS 2u
+#define WORKER_POLLS 3u
 
 struct worker;
 
 struct worker_config {
         const char *command;
+        const char *group;
+        enum feed feed;
+        bool uses_journal, ends_cancelled,
+                checks;         /* the key "journal", --end-cancelled and --check */
+        usec_t pause_usec;      /* --pause-if-broken; 0: exit instead */
         unsigned n_jobs;        /* at once: 1..JOBS_MAX */
         const char *to;         /* the topic that gets what is printed; NULL: the outlet */
         uint32_t n_tries;       /* the limit of the group; 0 if unknown */
@@ -83,16 +89,21 @@ usec_t worker_job_usec(const struct worker *w);
 unsigned worker_n_jobs(const struct worker *w);
 /* The command cannot be run, which was said: there is no sense in taking more. */
 bool worker_is_broken(const struct worker *w);
+/* For --check: reports whether jobs have failed, and logs that. */
+bool worker_fails_check(const struct worker *w);
 
 /**
  * worker_start() - run the command for a message
- * @m, @lease: borrows until return
+ * @m, @lease, @a: borrows until return
  *
  * Where it cannot be started the message is given back, and worker_is_broken() or there is less room.
  *
  * Return: 0; negative errno of the library, logged.
  */
-int worker_start(struct worker *w, const struct shown *m, const struct drmq_lease *lease);
+int worker_start(struct worker *w,
+                 const struct shown *m,
+                 const struct drmq_lease *lease,
+                 struct attempt a);
 
 /* What to wait for: fills up to n_jobs + WORKER_POLLS of @polls. Return: how many. */
 size_t worker_polls(struct worker *w, struct pollfd *polls);

@@ -142,12 +142,15 @@ expect_one_error() { # PATTERN
         systemctl start "$unit"
 }
 
-@test "a command that does not exist stops the worker once, and costs no attempt" {
+@test "a command that does not exist costs no attempt, and runs once it is installed" {
         worker /usr/local/bin/missing tries=1
         drmq-send orders 1
         systemctl start "$unit"
-        expect_one_error 'missing: not found'
-        expect_no_failed_attempt 1
+        wait_until logged "$unit" 'missing: not found'
+        wait_until has_property "$unit" StatusText 'The command cannot be run;*'
+        ln -s /bin/true /usr/local/bin/missing
+        wait_until has_property "$unit" StatusText 'Ready; 0 running, 1 succeeded, 0 failed'
+        has_property "$unit" NRestarts 0
 }
 
 @test "the worker starts before its node, and recovers from a crash and from the deletion of its topic" {

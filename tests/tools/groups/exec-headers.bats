@@ -81,7 +81,7 @@ DRMQ_HEADER___=u'
         work 'yes é | head -n 200000 | tr -d "\n" >&2; printf end >&2; exit 100'
         expect 0
         # shellcheck disable=SC2154 # bats sets it
-        [ "$(printf %s "$stderr" | wc -c)" = 400003 ]
+        [ "$(printf %s "$stderr" | LC_ALL=C sed -z 's/drmq-recv: Message .* dead letter\n\?//' | wc -c)" = 400003 ]
         drmqctl dlq show g "$topic" --json | jq -e '.stderr == "é" * 510 + "end"'
 }
 

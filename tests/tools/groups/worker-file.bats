@@ -59,8 +59,12 @@ topic=t\ngroup=g\ncommand=true\nstop_timeout=2h|:4: stop_timeout: '2h' is not be
 topic=t\ngroup=g\ncommand=true\nkeep_headers=maybe|:4: keep_headers: 'maybe' is not yes or no
 topic=t\ngroup=g\ncommand=true\nkeep_headers=yes|:4: keep_headers: .* only if the key 'to' is set
 topic=t\ngroup=g\ncommand=true\nto=t|:1: topic: .* would create a loop
+topic=t\ngroup=g\ncommand=true\njournal=maybe|:4: journal: 'maybe' is not yes or no
+topic=t\ngroup=g\ncommand=true\nfeed=file|:4: feed: 'file' is not one of raw, line, arg
+topic=t\ngroup=g\ncommand=true\nuser=u\ntoken_file=f|:5: token_file: .* together with the key 'user'
+topic=t\ngroup=g\ncommand=true\npassword_file=f|:4: password_file: .* needs the key 'user'
 END
-        [ "$n" -eq 18 ]
+        [ "$n" -eq 22 ]
 
         for file in missing.conf . /dev/zero; do
                 run_timeout drmq-recv --config "$file"
@@ -86,4 +90,16 @@ END
         drmqctl topics create "$topic"
         drmq-recv --config w.conf -e
         [ "$(ls)" = w.conf ]
+}
+
+@test "outside a service, journal=yes prints as usual, and the keys for TLS never fall back to plain text" {
+        drmq-send "$topic" value
+        printf '%s\n' "topic=$topic" group=g 'command=echo "$1"' feed=arg journal=yes end_cancelled=yes >w.conf
+        [ "$(drmq-recv --config w.conf -e)" = value ]
+        for key in ca cert cert_key; do
+                cat w.conf - <<<"$key=file" >tls.conf
+                run_timeout drmq-recv --config tls.conf -e
+                expect 2
+                says 'tls://'
+        done
 }
