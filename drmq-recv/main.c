@@ -1104,6 +1104,8 @@ static int run(void) {
         if (arg_dir)
                 return run_directory();
 
+        if (arg_file_path)
+                connect_as_service();
         r = connect_new(arg_brokers, arg_timeout_usec, &client);
         /* The settings are valid. The service is ready even if no node is reachable yet. */
         if (arg_file_path && (r >= 0 || r == -ENOTCONN))

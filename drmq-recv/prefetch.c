@@ -8,6 +8,11 @@
 #define STALLED_USEC (30 * USEC_PER_MSEC)
 /* Fast commands add up to a long wait, too, if messages of many partitions were prefetched. */
 #define BEHIND_USEC (500 * USEC_PER_MSEC)
+/* A worker that needs less than this per message empties the wide window within one commit. It prefetches RAPID_EXTRA more
+ * messages, which is less than 0.1 s of work. */
+#define RAPID_JOB_USEC (2 * USEC_PER_MSEC)
+#define RAPID_EXTRA 48u
+#define SAMPLE_MESSAGES 256u
 
 /* The broker refills a window only when a quarter of it is free. Returns the smallest window for which
  * one free slot is enough. */
@@ -28,6 +33,8 @@ int prefetch_init(
                 .member = m,
                 .window = (uint32_t) MIN((uint64_t) (fixed ?: narrow), n_max),
                 .wide = (uint32_t) MIN((uint64_t) (fixed ?: wide), n_max),
+                .rapid = (uint32_t) MIN((uint64_t) (fixed ?: wide + RAPID_EXTRA), n_max),
+                .n_jobs = n_jobs,
                 .is_empty = true,
                 .stalled_usec = USEC_INFINITY,
                 .behind_usec = USEC_INFINITY,
@@ -35,13 +42,29 @@ int prefetch_init(
         return drmq_member_set_window(m, p->window);
 }
 
+/* Each change is logged for every partition, so the window never becomes narrow again, and becomes rapid only after a
+ * whole sample. */
+static uint32_t choose_window(struct prefetch *p, size_t n, usec_t job_usec) {
+        uint32_t window = MIN(p->window, p->wide);
+
+        if (job_usec < FAST_JOB_USEC) {
+                p->n_sampled += n;
+                p->sampled_usec += n * job_usec;
+                if (p->n_sampled < SAMPLE_MESSAGES)
+                        return MAX(p->window, p->wide);
+                window = p->sampled_usec / p->n_sampled < p->n_jobs * RAPID_JOB_USEC ? p->rapid
+                                                                                     : p->wide;
+        }
+        p->n_sampled = p->sampled_usec = 0;
+        return window;
+}
+
 void prefetch_on_poll(struct prefetch *p, size_t n, usec_t job_usec) {
         const usec_t now = now_monotonic_usec();
+        const uint32_t window = choose_window(p, n, job_usec);
 
-        /* It never narrows again, because each change is logged for every partition. */
-        if (p->window != p->wide && job_usec < FAST_JOB_USEC &&
-            drmq_member_set_window(p->member, p->wide) >= 0)
-                p->window = p->wide;
+        if (window != p->window && drmq_member_set_window(p->member, window) >= 0)
+                p->window = window;
         if (p->is_empty)
                 p->behind_usec = now + BEHIND_USEC;
         p->is_empty = n == 0;

@@ -13,7 +13,10 @@
 
 struct prefetch {
         drmq_member *member;
-        uint32_t window, wide;
+        uint32_t window, wide, rapid;
+        unsigned n_jobs;
+        size_t n_sampled;    /* messages since the window was last chosen */
+        usec_t sampled_usec; /* the estimated time of their commands */
         bool is_empty;       /* the last poll returned nothing */
         usec_t stalled_usec; /* yield at this time, unless there is another poll before it */
         usec_t behind_usec;  /* yield at this time, unless a poll returns nothing before it */
