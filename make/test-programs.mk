@@ -27,6 +27,7 @@ $(B)/tests/unit/raft/test-raft-random $(B)/tests/unit/log/test-commit-journal $(
 $(B)/tests/unit/tools/test-gather: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
 $(B)/tests/unit/tools/test-bench: $(call objects,drmq-bench/audit.c drmq-bench/samples.c)
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
+$(B)/tests/unit/tools/test-prefetch: $(B)/obj/drmq-recv/prefetch.o
 $(B)/tests/unit/tools/test-pool: $(call objects,drmq-gateway/server/pool.c drmq-gateway/backend/credential.c drmq-gateway/backend/packed-token.c)
 $(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o

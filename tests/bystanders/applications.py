@@ -114,6 +114,14 @@ def command(app):
               f'{REPORT_JOB}; [ "$n" != 1 ] || exec flock -s gate true; exec sleep 1.5')
 
 
+@bystander(line=spread, baseline=1.2)
+def watched_command(app):
+    """The worker keeps asking for cancellations, and no event may end a command or raise its attempt."""
+    send(app, topic := app.topic())
+    app.start("drmq-recv", topic, "-g", app.group, "-P", 6, "--end-cancelled", "--feed", "arg", "--exec",
+              'sleep 1.2; echo "$1 $DRMQ_ATTEMPT" >report')
+
+
 @bystander(line=spread, baseline=0.4)
 def retried_command(app):
     """Each job fails twice, so that it takes turns with new ones and has its start confirmed."""
