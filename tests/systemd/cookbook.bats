@@ -86,7 +86,7 @@ has_output() { journal -o cat "$1" | grep -x "$2"; } # FIELD=VALUE LINE
 
         as_user anna drmq-send spool 'touch started; tail -f /dev/null' --id endless
         wait_until test -e /home/anna/started
-        as_user anna drmqctl jobs cancel spool endless
+        run -7 as_user anna drmqctl jobs cancel spool endless
         [ "$(as_user anna drmq-send spool 'echo next' --wait-result --timeout 60s)" = next ]
         systemctl stop "user@$(id -u anna)"
 }

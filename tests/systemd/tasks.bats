@@ -63,6 +63,9 @@ def hold():
     import os
     os.system("touch /run/shop/started; until [ -e /run/shop/go ]; do sleep 0.05; done")
 END
+        systemctl enable drmqd@node1 drmq-gateway@8080 $unit
+        run systemd-analyze verify --man=no multi-user.target
+        [[ $output != *cycle* ]]
         systemctl start drmqd@node1 drmq-gateway@8080 $unit
         drmq-send slow '{"task":"slow.hold","args":[]}'
         wait_until test -e /run/shop/started
@@ -76,7 +79,5 @@ END
         [ "$(journal -o json JOB_TYPE=stop JOB_RESULT=done | jq -r .UNIT | grep "@.*service" | xargs)" = \
                 "$unit drmq-gateway@8080.service drmqd@node1.service" ]
         systemctl start drmqd@node1
-        run_timeout drmq-recv slow --peek -g workers
-        expect 0
-        prints_nothing
+        prints_nothing drmq-recv slow --peek -g workers
 }

@@ -29,7 +29,7 @@ is_in_state() { [ "$(anna systemctl --user show --value -p SubState "$1")" = "$2
         anna systemctl --user enable --now drmqd@node1
         anna drmq-send jobs one
         wait_until grep -q one /home/anna/started
-        [ -z "$(drmqctl topics list)" ]
+        prints_nothing drmqctl topics list
         [ "$(ss -Hltnp | grep -c drmqd)" -eq 1 ]
         [ "$(stat -c %a /home/anna/.local/state/drmq/node1)" = 700 ]
         anna systemctl --user reload drmqd@node1
