@@ -458,9 +458,6 @@ static int begin(struct share *s) {
         const struct share_config *c = s->config;
         int r;
 
-        r = c->worker.ends_cancelled ? client_check_reports_cancelled(s->client) : 0;
-        if (r < 0)
-                return connect_error(s->client, r, "Cannot use --end-cancelled");
         r = drmq_member_new(s->client, c->group, &s->member);
         if (r < 0)
                 return connect_error(s->client, r, "Cannot join group %s", c->group);
