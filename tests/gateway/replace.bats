@@ -153,6 +153,25 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         runs n
 }
 
+@test "an ordinary send finds a replacing job on another shard than the id's earlier send" {
+        send() { drmq-send "$topic" --offsets --id "$1" --partition "$2" "${@:3}" | cut -f2-; }
+        own_node
+        drmqctl shards add
+        drmqctl shards add
+        drmqctl topics create "$topic" --partitions 3 --cleanup acked
+        drmqctl topics describe "$topic" --json | jq -e '[.partitions[].shard] | unique | length == 3'
+        send home 0 old
+        send placed 1 old
+        runs 'old old'
+        drmqctl topics alter "$topic" --max-message-bytes 1K
+        run ! drmq-send "$topic" --id rejected --partition 1 "$(printf %2000s '')"
+        for id in rejected home placed; do
+                position=$(send $id 2 --replace $id)
+                [ "$(send $id 1 duplicate)" = "$position" ]
+        done
+        runs 'rejected home placed'
+}
+
 @test "a queue deletes replaced jobs, with and without a group" {
         is_small() { [ "$(drmqctl topics describe "$topic" --json | jq .live_messages)" = 101 ]; }
         drmq-send "$topic" --delay 1h oldest

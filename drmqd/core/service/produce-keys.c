@@ -539,12 +539,26 @@ static bool
 must_ask_others(const struct produce_keys *ks, size_t i, const struct request *r, struct shard *s) {
         const struct produce_key *x = ks->keys + i;
         const struct key *k;
+        struct known_id known;
 
-        if (!ks->until_finished) /* a stored key would have made it a duplicate */
+        /* A request with a known id stores nothing, and the client repeats the rest. The home's key of an ordinary id
+         * may be out of date, because a job that replaces skips the home. */
+        if (ks->has_duplicate)
+                return !ks->until_finished && !ks->is_placed &&
+                       produce_keys_is_known(ks, i, s, shard_append_time_ms(s), &known);
+        if (!ks->until_finished)
                 return !ks->is_placed;
         k = produce_keys_find(ks, i, s, shard_append_time_ms(s));
         return (ks->is_list ? x->has_message : r->frame.table.size > 0) || !k ||
                ((k->fingerprint ^ x->fingerprint) & ID_PARTITION_BITS) != 0;
+}
+
+/* Whether the home's placement of a known id leads to its unfinished job. Only that job's shard has its fingerprint. */
+static bool leads_to_holder(const struct produce_keys *ks, size_t i, struct shard *s) {
+        const struct key *k = produce_keys_find(ks, i, s, shard_append_time_ms(s));
+
+        return k && k->n_results == 0 && is_elsewhere(ks, k, s) &&
+               (k->fingerprint & ID_PARTITION_BITS) == ks->claims[i].partition;
 }
 
 /* Returns the number of claims. Claim i is for the id of key i % ks->n. */
@@ -599,8 +613,7 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
                 return true;
         if (ks->until_finished ||
             broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_JOB_RULES) {
-                /* A request with a known id stores nothing, and the client repeats the rest. */
-                for (size_t i = 0; !ks->has_duplicate && i < ks->n; i++)
+                for (size_t i = 0; i < ks->n; i++)
                         ks->claims[i].asks_others = must_ask_others(ks, i, r, s);
                 n = claim_stored_ids(ks, s, claim_for_others(ks));
                 if (!id_guard_check(r, &guard, ks->claims, n, handler))
@@ -612,6 +625,9 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
                 for (size_t i = ks->n; i < n; i++)
                         if (ks->claims[i].is_held && !ks->claims[i % ks->n].is_held)
                                 ks->claims[i % ks->n] = ks->claims[i];
+                for (size_t i = 0; ks->has_duplicate && i < ks->n; i++)
+                        if (ks->claims[i].is_held && leads_to_holder(ks, i, s))
+                                ks->claims[i].is_held = false;
         }
         for (size_t i = 0; ks->replaces && i < ks->n; i++) {
                 ks->keys[i].has_predecessor = ks->claims[i].is_held;
