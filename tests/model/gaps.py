@@ -24,7 +24,7 @@ show cancel | sqs | SQS cannot name a message that the caller has not received.
 listing history counts why list_batches run pause | sqs python node | These are an operator's commands.
 retry retry_all redrive delete_letter | sqs python node | These are an operator's commands.
 purge create delete | python node | These are an operator's commands. A library's send creates a missing queue.
-purge_letters add_partition pause_group | http sqs python node | Only drmqctl has these commands.
+purge_letters add_partition pause_group wait | http sqs python node | Only drmqctl has these commands.
 send_many | sqs tools | These report no position for each job, or take one id for a whole command.
 lost_response | tools | The tools connect to each node, past any proxy. The simulator loses libdrmq's responses.
 """

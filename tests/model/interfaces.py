@@ -380,6 +380,16 @@ class Tools(Interface):
     def show(self, user: str, queue: Queue, text: str) -> dict[str, Any]:
         return self.rows(user, "jobs", "show", queue, text)[0]
 
+    def wait(self, user: str, queue: Queue, ends: bool, *arguments: str) -> tuple[int, dict[str, Any]]:
+        """A short time limit also cuts off requests on a busy machine. The command then prints nothing."""
+        command = "drmqctl", "--json", "jobs", "wait", queue, *arguments, f"--timeout={'40s' if ends else '30ms'}"
+        for _ in range(LIMIT):
+            done = self.cluster.tool(user, *command)
+            if done.stdout or ends or done.returncode not in (4, 5):
+                break
+        require(done.stdout, f"{command} has exited with {done.returncode}: {done.stderr}")
+        return done.returncode, json.loads(done.stdout)
+
     def change(self, user: str, queue: Queue, *command: object) -> str:
         result = result_for(queue, self.rows(user, *command, statuses=(1, 7)))
         require(self.status == 0 or result not in ("cancelled", "due", "retried", "deleted"), f"{command} failed")

@@ -284,6 +284,9 @@ class Machine(RuleBasedStateMachine):
             for job in queue.placed():
                 self.check_job("http", "show", ADMIN, queue, job.address, job.newest())
                 self.check_job("http", "result", ADMIN, queue, job.address, job.newest())
+            for job in queue.placed()[::4]:
+                self.check_wait(ADMIN, queue, job.address, job.newest())
+            self.check_wait_for_all(queue)
         for name, queue, batch, id in self.batches:
             self.check_batch("http", queue, batch, id)
         for queue in self.queues * self.audits:
@@ -776,6 +779,28 @@ class Machine(RuleBasedStateMachine):
         queue = self.queues[q]
         text, job = self.target(name, user, queue, queue.having("done", "dead"), index, form)
         self.check_job(name, "result", user, queue, text, job)
+        self.look_by_waiting(user, queue, index, form)
+
+    def check_wait(self, user: str, queue: Queue, text: str, job: Job | None, *flags: str) -> None:
+        ends = not job or job.state not in UNFINISHED
+        status, row = self.do("tools", "wait", user, queue, ends, text, *flags)
+        same(f"The awaited state of {job}", row["state"], *queue.awaited_states(job) if job else ["unknown"])
+        same("The exit status", status, int(row["state"] != "done") if ends else 4)
+        if job:
+            same(f"The position of {job}", row["job"], job.address)
+            if job.result is not None:
+                require(job.result in str(row["result"]), f"The result of {job} is {row['result']!r}")
+            if job.has_letter and job.error:
+                require(job.error in str(row["error"]), f"The error of {job} is {row['error']!r}")
+
+    def check_wait_for_all(self, queue: Queue, *flags: str) -> None:
+        status, row = self.do("tools", "wait", ADMIN, queue, not queue.having(*UNFINISHED), *flags)
+        same("The status, unfinished and dead", (status, row["unfinished"], row["dead"]), queue.wait_summary())
+
+    def look_by_waiting(self, user: str, queue: Queue, index: int, form: str) -> None:
+        flags = [f"--group={queue.group}"] * (index % 2)
+        self.check_wait(user, queue, *self.target("tools", user, queue, [], index, form), *flags)
+        self.eventually(lambda: self.check_wait_for_all(queue, *flags))
 
     @step(name=via("listing"), q=queues)
     def listing(self, name: str, q: int) -> None:

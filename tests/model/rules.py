@@ -461,6 +461,15 @@ class Queue:
             return {job.state, *["delayed"] * job.may_look_delayed()}
         return self.possible_ends(job)
 
+    def wait_summary(self) -> tuple[int, int, int]:
+        """`jobs wait` for the whole queue: its exit status, and the numbers of unfinished and dead jobs."""
+        unfinished, dead = len(self.having(*UNFINISHED)), len(self.letters())
+        return 4 if unfinished else 1 if dead else 0, unfinished, dead
+
+    def awaited_states(self, job: Job) -> set[str]:
+        """`jobs wait` for one job. It knows of a success from the job's id or from the history."""
+        return {"done"} if job.state == "done" and (job.id or job.is_recorded) else self.shown_states(job)
+
     def possible_ends(self, job: Job) -> set[str]:
         """A cancellation or an expiry that came too late can hide its end."""
         if job.state == "replaced":
