@@ -212,6 +212,11 @@ static bool on_report(_unused_ size_t i, const struct job_report *report, void *
         return true;
 }
 
+/* A job that was running at its cancellation or expiry may still have finished. */
+static bool is_called_off(const struct outcome *x) {
+        return streq(x->state, "cancelled") || streq(x->state, "expired");
+}
+
 /* The brokers keep no record of a job without an id. The history or the group's totals may show how it has ended. */
 static int find_unrecorded_end(const struct wait *w, const struct named_job *j, struct outcome *x) {
         const struct run_filter f = { w->topic, x->group, .has_job = true, .job = j->position };
@@ -227,6 +232,8 @@ static int find_unrecorded_end(const struct wait *w, const struct named_job *j, 
                 x->exit_status = (uint32_t) (page.runs->status ?: 1) - 1;
                 return 0;
         }
+        if (is_called_off(x))
+                return 0;
         r = groups_find_end(w->view, x->group, w->topic, j->position, &state);
         if (r >= 0 && !streq(state, "done"))
                 set_state(x, streq(state, "acknowledged") ? "done" : state);
@@ -269,7 +276,8 @@ static int poll_job(struct wait *w, struct named_job *j, struct outcome *x) {
                 return 0; /* it was retried between the two requests */
         (void) snprintf(x->group, sizeof(x->group), "%s", d.group ?: "");
         /* The result may be that of another group than the one that was named. */
-        if (d.group && (streq(x->state, "gone") || (arg_group && x->reported == RESULT_DONE)))
+        if (d.group && (streq(x->state, "gone") || is_called_off(x) ||
+                        (arg_group && x->reported == RESULT_DONE)))
                 r = find_unrecorded_end(w, j, x);
         if (!streq(x->state, x->reported == RESULT_DONE ? "done" : "dead"))
                 outcome_done(x);

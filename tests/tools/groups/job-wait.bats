@@ -118,6 +118,12 @@ start_wait() {
         waits 1
 }
 
+@test "a job that succeeds after its cancellation is done" {
+        drmq-send "$topic" "drmqctl jobs cancel $topic 0; true"
+        work
+        waits 0 0
+}
+
 @test "a wait for named jobs prints their results and errors" {
         drmqctl topics create "$topic" --cleanup acked
         drmq-send "$topic" true
