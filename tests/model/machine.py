@@ -243,7 +243,7 @@ class Machine(RuleBasedStateMachine):
             while messages := self.http.call(ADMIN, "POST", path, body)["messages"]:
                 received.update(name_in(message["value"]) for message in messages)
             for job in queue.jobs:
-                if job.delay and not received[job.name] and job.copies.start:
+                if job.delay and received[job.name] < job.copies.start:  # a redriven copy has no delay
                     first = "%d:%d" % (*job.earlier_positions, job.position)[0]
                     self.http.call(ADMIN, "POST", path.replace("receive", "jobs/run"), {"jobs": [first]})
             for job in queue.jobs:
