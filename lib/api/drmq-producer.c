@@ -520,7 +520,12 @@ static int producer_put(drmq_producer *p, const struct drmq_outgoing *m) {
                 }
                 if (deadline_usec == 0)
                         deadline_usec = client_deadline(p->client);
-                r = producer_wait_ready(p, deadline_usec);
+                /* A small buffer is often full. Its batches time out by themselves, with the real cause. */
+                if (p->config.adapts_buffer && !p->config.is_atomic &&
+                    producer_n_pending(p->producer) > 0)
+                        r = producer_wait_ready(p, USEC_INFINITY) ?: p->error;
+                else
+                        r = producer_wait_ready(p, deadline_usec);
                 if (r < 0)
                         return r;
         }

@@ -68,7 +68,8 @@ teardown() {
 
 @test "after a second signal, the messages in flight count as possibly stored" {
         mkfifo input
-        drmq-send "$topic" --offsets <input >offsets 2>err 3>&- &
+        # With this timeout, the sender reads all of the input ahead.
+        drmq-send "$topic" --offsets --timeout 1h <input >offsets 2>err 3>&- &
         worker=$!
         workers+=("$worker")
         exec 5>input

@@ -5,7 +5,7 @@
 
 load ../../lib/drmq
 
-setup_file() { start_drmqd; }
+setup_file() { start_drmqd --set log.segment_size=1M; }
 teardown_file() { stop_drmqd; }
 
 setup() {
@@ -34,4 +34,15 @@ teardown() {
         all_of lines | cmp - input
         all_of keys | sort | cmp - input
         all_of ids | sort | cmp - input
+}
+
+@test "a sender that waits for room reports why the node rejects its messages" {
+        drmqctl topics create filler --retention forever
+        drmqctl config set log.max_bytes 4M
+        seq -f %0999g 8000 >input
+        is_full() { drmq-send filler --timeout 2s <input 2>&1 | grep log.max_bytes; }
+        patience=60 wait_until is_full
+        run_timeout drmq-send filler --timeout 3s <input
+        says 'Topic filler: .*log.max_bytes'
+        [[ $stderr != *'buffer is full'* ]]
 }
