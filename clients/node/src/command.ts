@@ -62,7 +62,8 @@ function parse() {
     },
   });
   if (values.help) return undefined;
-  if (values.outbox !== undefined && positionals.length > 0) return parseOrder(resolve(positionals[0]), values.outbox, positionals.slice(1));
+  const health = values.health === undefined ? undefined : address(values.health);
+  if (values.outbox !== undefined && positionals.length > 0) return { ...parseOrder(resolve(positionals[0]), values.outbox, positionals.slice(1)), health };
   if (positionals.length !== 1) throw new TypeError("Name one file that exports an App");
   return {
     file: resolve(positionals[0]),
@@ -73,7 +74,7 @@ function parse() {
     maxMemory: values["max-memory"] === undefined ? 0 : bytes(values["max-memory"]),
     lease: milliseconds("--lease", values.lease ?? "30s", ...LEASE_RANGE),
     stopTimeout: milliseconds("--stop-timeout", values["stop-timeout"] ?? "25s"),
-    health: values.health === undefined ? undefined : address(values.health),
+    health,
     logsJobs: !!values["log-jobs"],
     prefetch: count("prefetch", values.prefetch ?? "8000", 0),
   };
@@ -92,7 +93,7 @@ async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, ...op
   process.on("SIGTERM", onSignal).on("SIGINT", onSignal).on("SIGHUP", onSignal);
   const state = (): State => ({
     problem: stop.signal.aborted || worker?.isStopping ? STOPPING : worker ? worker.outage : LOADING,
-    running: worker ? pool.running : 0, succeeded: 0, failed: 0, ...worker?.ends,
+    activity: `${worker ? pool.running : 0} running, ${worker?.ends.succeeded ?? 0} succeeded, ${worker?.ends.failed ?? 0} failed`,
   });
   const isWatched = !!(health || process.env.NOTIFY_SOCKET);
   if (health) await answerProbes(health, state, log);
@@ -114,6 +115,7 @@ async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, ...op
 }
 
 async function main(): Promise<number> {
+  process.stderr.on("error", () => {}); // the reader of the log may go away
   let options;
   try {
     options = parse();

@@ -6,6 +6,7 @@ import { type Client, REQUEST_BYTES, topicPath, replacedTaskWarning } from "./cl
 import { Election, FOLLOW_MS, REGISTER_MS, addSender, otherSenders, secret } from "./election.js";
 import { GatewayError, explained } from "./errors.js";
 import { backoff } from "./gateway.js";
+import type { State } from "./health.js";
 import { BY_INDEX, Database, NOW, type Raw, lenient, raw } from "./outbox-table.js";
 import { JOB_BYTES_MAX, NAME_RULE, type OutboxPool, VERSION, WAKE_MS, isQueueName } from "./outbox.js";
 import { otherTask } from "./results.js";
@@ -67,8 +68,16 @@ export class Forwarder {
   #others: string[] = [];
   #begin = 0; // a time before the current claim
   #failures = 0;
+  #hasConnected = false;
+  #outage?: string; // why the last report has failed
 
   constructor(readonly pool: OutboxPool, readonly client: Client, readonly log: (message: string) => void) {}
+
+  /** A standby makes no requests to the gateway. */
+  get health(): State {
+    if (this.#failures > 0 || !this.#hasConnected) return { problem: this.#failures > 0 ? "Cannot use the database" : "Connecting to the database", activity: "not forwarding" };
+    return this.#election.isActive ? { problem: this.#outage, activity: "forwarding" } : { activity: "standing by" };
+  }
 
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted)
@@ -98,6 +107,7 @@ export class Forwarder {
           this.#expectPauses();
         }
         await database.listen(election.isActive);
+        this.#hasConnected = true;
         if (!election.isActive) {
           await rest(election.nextTime - performance.now());
           continue;
@@ -139,8 +149,15 @@ export class Forwarder {
     if (text && this.#isDue(text, HOUR_MS)) this.log(text);
   }
 
-  #postReport(fields: object): Promise<{ sender: string }> {
-    return this.client.connection.gateway.once({ method: "POST", path: "/outbox/report", body: encode(fields), timeout: 2000 });
+  async #postReport(fields: object): Promise<{ sender: string }> {
+    const call = { method: "POST", path: "/outbox/report", body: encode(fields), timeout: 2000 };
+    const reply = await this.client.connection.gateway.once<{ sender: string }>(call).catch((error: GatewayError) => {
+      const text = error.status ? `The gateway returns status ${error.status}` : "No gateway responds";
+      this.#outage = error.retriable || error.status === 401 ? text : undefined;
+      throw error;
+    });
+    this.#outage = undefined;
+    return reply;
   }
 
   async #report(database: Database): Promise<void> {

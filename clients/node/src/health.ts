@@ -14,12 +14,13 @@ const REQUEST_MS = 5000;
 const CONNECTIONS_MAX = 32;
 
 /** `problem` says why the worker is not ready. It names no address or queue, because probes need no login. */
-export type State = { problem?: string; running: number; succeeded: number; failed: number };
+export type State = { problem?: string; activity: string };
+export type ProbeAddress = { host?: string; port: number };
 type Log = (message: string) => void;
 
-const statusOf = ({ problem = "Ready", running, succeeded, failed }: State) => `${problem}; ${running} running, ${succeeded} succeeded, ${failed} failed`;
+const statusOf = ({ problem = "Ready", activity }: State) => `${problem}; ${activity}`;
 
-export async function answerProbes(address: { host?: string; port: number }, state: () => State, log: Log): Promise<void> {
+export async function answerProbes(address: ProbeAddress, state: () => State, log: Log): Promise<void> {
   const server = createServer((request, response) => {
     const [path, now] = [request.url?.split("?")[0], state()];
     const status = path === "/live" ? 200 : path !== "/ready" ? 404 : now.problem ? 503 : 200;

@@ -8,12 +8,13 @@ import { pathToFileURL } from "node:url";
 import { SERVICE, findApp } from "./app.js";
 import { DrmqError } from "./errors.js";
 import { CLAIM_MS, Forwarder, LATE_MS, describe, summarize, unicodeEscape } from "./forwarder.js";
+import { LOADING, type ProbeAddress, STOPPING, type State, answerProbes, notifySystemd } from "./health.js";
 import { Database, NOW, SCHEMA } from "./outbox-table.js";
 import { VERSION } from "./outbox.js";
 import { encode } from "./values.js";
 
 type Log = (message: string) => void;
-export type OutboxOrder = { file: string; verb: string; rows: string[] };
+export type OutboxOrder = { file: string; verb: string; rows: string[]; health?: ProbeAddress };
 
 export function parseOrder(file: string, verb: string, rows: string[]): OutboxOrder {
   const isValid = verb === "retry" || (rows.length > 0 ? verb === "drop" : ["create", "list", "forward"].includes(verb));
@@ -52,12 +53,20 @@ async function changeRows(database: Database, { verb, rows }: OutboxOrder): Prom
 export async function runOrder(order: OutboxOrder, log: Log): Promise<number> {
   const stop = new AbortController();
   const onStop = () => (stop.abort(), setTimeout(() => process.exit(0), CLAIM_MS));
-  if (order.verb === "forward") process.on("SIGTERM", onStop).on("SIGINT", onStop).on("disconnect", onStop);
+  let forwarder: Forwarder | undefined;
+  if (order.verb === "forward") {
+    process.on("SIGTERM", onStop).on("SIGINT", onStop).on("disconnect", onStop);
+    process.stdout.on("error", () => {}); // the application may print after its reader has gone
+    const state = (): State => (forwarder && !stop.signal.aborted ? forwarder.health : { problem: stop.signal.aborted ? STOPPING : LOADING, activity: "not forwarding" });
+    if (order.health) await answerProbes(order.health, state, log);
+    void notifySystemd(state, log);
+  }
   const { outbox, client } = findApp(await import(pathToFileURL(order.file).href))?.[SERVICE]() ?? {};
   if (!outbox || !client) throw new DrmqError(`${order.file} exports no App with the option outbox`);
   if (order.verb === "forward") {
     log("Forwarding the outbox");
-    return new Forwarder(outbox, client, log).run(stop.signal).then(() => 0);
+    forwarder = new Forwarder(outbox, client, log);
+    return forwarder.run(stop.signal).then(() => 0);
   }
   const database = new Database(await outbox.connect());
   if (order.verb !== "create") return order.verb === "list" ? listRows(database) : changeRows(database, order);

@@ -68,12 +68,16 @@ def main() -> int:
         )
     except ValueError as error:
         parser.error(str(error))
-    if outbox:
+    if outbox and outbox[0] != "forward":
         return _outbox_command.run(given.app, *outbox)
-    log_to_stderr()
     try:
         health = Health(given.health)
     except (OSError, UnicodeError) as error:
+        log_to_stderr()
         log.error("Cannot listen for probes: %s", error)
         return 1
+    if outbox:  # it loads the app in this process, and the app may set up logging
+        return _outbox_command.run(given.app, "forward", [], health=health)
+    log_to_stderr()
+    health.log_port()
     return supervisor.run(health, given.log_jobs)

@@ -137,6 +137,15 @@ class Forwarder:
         self._sender: str | None = None
         self._others: list[str] = []
         self._failures = 0
+        self._has_connected = False
+        self._outage: str | None = None  # why the last report has failed
+
+    def health(self) -> tuple[str | None, str]:
+        """Returns why it is not ready, and its role. A standby makes no requests to the gateway."""
+        outage, role = (self._outage, "forwarding") if self._election.is_active else (None, "standing by")
+        if self._failures or not self._has_connected:
+            return "Cannot use the database" if self._failures else "Connecting to the database", "not forwarding"
+        return outage, role
 
     def run(self, stop: threading.Event) -> None:
         while not stop.is_set():
@@ -165,6 +174,7 @@ class Forwarder:
                 election.update(database, self._waiting, self._is_ready)
                 self._expect_pauses()
             database.listen(election.is_active)
+            self._has_connected = True
             if not election.is_active:
                 self._failures = 0
                 stop.wait(election.next_time - time.monotonic())
@@ -207,7 +217,14 @@ class Forwarder:
             log.warning("%s", text)
 
     def _post_report(self, **fields: object) -> dict[str, Any]:
-        return self._queue(b"tasks")._gateway.once("POST", "/outbox/report", encode(fields), timeout=2)
+        try:
+            reply = self._queue(b"tasks")._gateway.once("POST", "/outbox/report", encode(fields), timeout=2)
+        except GatewayError as error:
+            text = f"The gateway returns status {error.status}" if error.status else "No gateway responds"
+            self._outage = text if error.retriable or error.status == 401 else None
+            raise
+        self._outage = None
+        return reply
 
     def _report(self, database: Database) -> None:
         self._inspect(database)

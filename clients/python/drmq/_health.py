@@ -28,13 +28,18 @@ class Health:
         self._problem: str | None = LOADING
         self._status, self._beat, self._next, self._has_warned = LOADING, time.monotonic(), 0.0, False
         self.is_watched = bool(probe or self._path)
+        self._port = 0
         if probe:
             is_dual = not probe[0] and socket.has_dualstack_ipv6()
             family = socket.AF_INET6 if is_dual or ":" in probe[0] else socket.AF_INET
             listener = socket.create_server(probe, family=family, dualstack_ipv6=is_dual)
-            log.info("Answering probes on port %d", listener.getsockname()[1])
+            self._port = listener.getsockname()[1]
             self._connections = threading.Semaphore(CONNECTIONS_MAX)
             threading.Thread(target=self._accept, args=[listener], daemon=True).start()
+
+    def log_port(self) -> None:
+        if self._port:
+            log.info("Answering probes on port %d", self._port)
 
     def beat(self, problem: str | None, counts: str) -> None:
         """`problem` says why the worker is not ready. It names no address or queue, because probes need no login."""

@@ -8,11 +8,14 @@ import signal
 import subprocess
 import sys
 import threading
+import time
+from collections.abc import Callable
 
 from ._app import App
 from ._child import load
 from ._errors import Error
 from ._forwarder import CLAIM_MS, LATE_MS, Forwarder, Summary
+from ._health import LOADING, STOPPING, Health
 from ._log import log, log_to_stderr
 from ._outbox_table import VERSION, Connector, Database, lenient
 from ._signals import join
@@ -59,18 +62,33 @@ def change_rows(database: Database, verb: str, rows: list[int]) -> int:
     return 0
 
 
-def forward(app: App, connect: Connector, is_child: bool) -> int:
+class Pulse:
+    """Reports a forwarder's state from a thread, so that an app which loads slowly does not look blocked."""
+
+    def __init__(self, health: Health | None) -> None:
+        self.state: Callable[[], tuple[str | None, str]] = lambda: (LOADING, "not forwarding")
+        if health and health.is_watched:
+            threading.Thread(target=self._run, args=[health], daemon=True).start()
+
+    def _run(self, health: Health) -> None:
+        while True:
+            health.beat(*self.state())
+            time.sleep(0.1)
+
+
+def forward(app: App, connect: Connector, is_child: bool, pulse: Pulse) -> int:
     def watch_parent() -> None:
         os.read(0, 1)
         stop.set()
         thread.join(EXIT_SECONDS)
         os._exit(0)
 
-    stop = threading.Event()
-    thread = threading.Thread(target=Forwarder(connect, app.queue).run, args=(stop,))
+    stop, forwarder = threading.Event(), Forwarder(connect, app.queue)
+    thread = threading.Thread(target=forwarder.run, args=(stop,))
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())
     thread.start()
+    pulse.state = lambda: (STOPPING, "not forwarding") if stop.is_set() else forwarder.health()
     log.info("Forwarding the outbox")
     if is_child:
         threading.Thread(target=watch_parent, daemon=True).start()
@@ -78,16 +96,19 @@ def forward(app: App, connect: Connector, is_child: bool) -> int:
     return int(not stop.is_set())
 
 
-def run(target: str, verb: str, rows: list[int], is_child: bool = False) -> int:
+def run(target: str, verb: str, rows: list[int], is_child: bool = False, health: Health | None = None) -> int:
     """Returns the exit status."""
     sys.path.insert(0, os.getcwd())
+    pulse = Pulse(health)
     app = load(target)
     log_to_stderr()
+    if health:
+        health.log_port()
     try:
         if not app._outbox:
             raise Error(f"{target} has no option outbox")
         if verb == "forward":
-            return forward(app, app._outbox, is_child)
+            return forward(app, app._outbox, is_child, pulse)
         with contextlib.closing(Database(app._outbox)) as database:
             if verb == "create":
                 database.create()
