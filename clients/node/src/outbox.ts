@@ -5,6 +5,7 @@ import { randomUUID } from "node:crypto";
 import type { EventEmitter } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type NewMessage, capturing } from "./client.js";
+import { type Connection, type Transaction, sessionOf } from "./transactions.js";
 import { encode } from "./values.js";
 
 const ID_BYTES_MAX = 255;
@@ -15,10 +16,7 @@ export const WAKE_MS = 10; // the least time between two notifications of a proc
 export const NAME_RULE = "A queue's name must have 1 to 249 letters, digits and characters of ._-";
 export const isQueueName = (name: string) => /^[\w.-]{1,249}$/.test(name) && !/^\.\.?$/.test(name);
 
-/** A client of the package pg. */
-export interface Connection {
-  query(text: string, values?: unknown[]): Promise<{ rows: Record<string, unknown>[] }>;
-}
+export type { Connection };
 
 /** A Pool of the package pg. A forwarder keeps one of its clients. */
 export interface OutboxPool {
@@ -55,14 +53,15 @@ export async function hasRow(pool: OutboxPool, id: string): Promise<boolean> {
 
 const watched = new WeakSet<object>();
 let nextWake = 0;
+let hasWarned = false;
 
 /** Notifies the forwarder when the client's transaction has ended. In the transaction, NOTIFY would make all commits take turns. */
-function wakeAfter(connection: Connection, pool: OutboxPool, queue: string): void {
-  const wire = (connection as { connection?: EventEmitter }).connection;
+function wakeAfter(wire: EventEmitter | undefined, pool: OutboxPool, queue: string): void {
+  if (!wire?.on || watched.has(wire)) return;
   const onReady = ({ status }: { status: string }) => {
     if (status !== "I") return;
-    wire?.off("readyForQuery", onReady);
-    watched.delete(connection);
+    wire.off("readyForQuery", onReady);
+    watched.delete(wire);
     // The application may need the pool's clients, or be about to end it. The forwarder also polls.
     setImmediate(() => {
       if (performance.now() < nextWake || !(pool as { idleCount?: number }).idleCount) return;
@@ -70,13 +69,14 @@ function wakeAfter(connection: Connection, pool: OutboxPool, queue: string): voi
       queryPool(pool, `NOTIFY drmq_outbox, '${queue}'`).catch(() => {});
     });
   };
-  if (!wire?.on || watched.has(connection)) return;
-  watched.add(connection);
+  watched.add(wire);
   wire.on("readyForQuery", onReady);
 }
 
+const arrayLiteral = (items: string[]) => `{${items.map((item) => `"${item.replace(/["\\]/g, "\\$&")}"`).join()}}`;
+
 /** Returns the ids of the rows. */
-export async function insertRows(connection: Connection, pool: OutboxPool, queue: string, messages: NewMessage[], untilFinished?: boolean): Promise<string[]> {
+export async function insertRows(connection: Connection | Transaction, pool: OutboxPool, queue: string, messages: NewMessage[], untilFinished?: boolean): Promise<string[]> {
   if (!isQueueName(queue)) throw new RangeError(`${NAME_RULE}, unlike ${encode(queue)}`);
   const options = messages.map((message) => encode({ ...message, value: undefined, dedup_until: untilFinished ? "finished" : undefined }));
   for (const [i, message] of messages.entries()) {
@@ -89,13 +89,16 @@ export async function insertRows(connection: Connection, pool: OutboxPool, queue
     capturing.recordRows(queue, messages);
     return ids;
   }
-  // Each query of a pool may use another connection, and so would not be in the caller's transaction.
-  if (typeof connection?.query !== "function" || "idleCount" in connection) throw new TypeError("connection must be a client of pg, such as that of pool.connect()");
-  wakeAfter(connection, pool, queue);
+  const session = sessionOf(connection);
+  wakeAfter(session.wire, pool, queue);
   const [column, version] = messages[0]?.replace ? ["version, ", `${VERSION}, `] : ["", ""]; // a role may have INSERT on only the other columns
-  await connection.query(
-    `INSERT INTO drmq_outbox (${column}queue, id, data, options) SELECT ${version}$1, * FROM unnest($2::text[], $3::text[], $4::json[])`,
-    [queue, ids, messages.map((message) => message.value), options],
+  await session.execute(
+    `INSERT INTO drmq_outbox (${column}queue, id, data, options) SELECT ${version}$1::text, * FROM unnest($2::text::text[], $3::text::text[], $4::text::json[])`,
+    [queue, ...[ids, messages.map((message) => message.value), options].map(arrayLiteral)],
   );
+  if (ids.length > 0 && (await session.hasCommitted?.()) && !hasWarned) {
+    hasWarned = true;
+    process.emitWarning(`A job for queue ${queue} was sent on a connection outside a transaction, so no rollback can undo it. Run BEGIN first`);
+  }
   return ids;
 }

@@ -9,6 +9,7 @@ import type { RunningJob } from "./job.js";
 import { type Connection, type OutboxPool, hasRow, insertRows } from "./outbox.js";
 import { type SentJob, checkId, isPosition, jobName, otherTask, sentJob } from "./results.js";
 import { type Headers, traceHeaders, traced } from "./trace.js";
+import type { Transaction } from "./transactions.js";
 import { type Duration, KEEP_MS_MAX, asId, encode, milliseconds, rejectOptions } from "./values.js";
 
 const BATCH_KEEP_MS = 7 * 86_400_000;
@@ -24,8 +25,8 @@ type Rest<Args extends unknown[]> = Args extends [unknown, ...infer Others] ? Ot
 export type Callback = { readonly name: string; send: (summary: BatchSummary) => unknown };
 
 export interface TaskSendOptions extends SendOptions {
-  /** The job is a row of the outbox in the transaction of this client of pg. */
-  connection?: Connection;
+  /** The job is a row of the outbox in this transaction, or in that of this client of pg. */
+  connection?: Connection | Transaction;
 }
 
 export interface BatchOptions {
