@@ -45,6 +45,8 @@ export interface DeclareOptions extends Pick<SendOptions, "priority" | "keepResu
 /** By default a task has 35 attempts, a back-off from 2 s to 1 h, and a time limit of 30 minutes. */
 export interface TaskOptions extends DeclareOptions, RetryOptions {
   attempts?: number;
+  /** After this time, which must be shorter than `timeout`, the job's signal is aborted with SoftTimeout. */
+  softTimeout?: Duration | null;
 }
 
 /** JSON has no undefined. */
@@ -93,12 +95,12 @@ export class App {
   task<Args extends unknown[], Result>(name: string, options: TaskOptions, handler: (...args: Args) => Result): Task<Args, Stored<Awaited<Result>>>;
   task(name: string, ...rest: [TaskHandler] | [TaskOptions, TaskHandler]): Task<never[], unknown> {
     const [options, handler] = rest.length === 1 ? [{}, rest[0]] : rest;
-    const { attempts = ATTEMPTS, backoff = BACKOFF, delays, timeout = "30min", ...sending }: TaskOptions = options;
+    const { attempts = ATTEMPTS, backoff = BACKOFF, delays, timeout = "30min", softTimeout, ...sending }: TaskOptions = options;
     const task = this.declare(name, sending);
     if (typeof handler !== "function") throw new TypeError("The handler must be a function");
     if (!Number.isInteger(attempts) || attempts < 1 || attempts >= 2 ** 32) throw new RangeError("attempts must be a whole number from 1");
     if (this.#tasks.has(name)) throw new DrmqError(`The App already has a task "${name}"`);
-    this.#tasks.set(name, { queue: task.queue, handler, policy: { ...policyOf({ backoff, delays, timeout }), attempts } });
+    this.#tasks.set(name, { queue: task.queue, handler, policy: { ...policyOf({ backoff, delays, timeout }, softTimeout), attempts } });
     return task;
   }
 
@@ -211,6 +213,7 @@ export class App {
     const summary = job.headers[SUMMARY_HEADER];
     if (summary) values.unshift(JSON.parse(summary));
     const { handler } = task;
-    return () => handler(...(values as never[]));
+    const call = () => handler(...(values as never[]));
+    return task.policy.softTimeout ? () => job.limit(call) : call;
   }
 }

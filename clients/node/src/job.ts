@@ -3,7 +3,7 @@
 import { inspect, types } from "node:util";
 import type { Client, NewMessage, SendOptions } from "./client.js";
 import type { Class } from "./codec.js";
-import { DrmqError, PermanentFailure, Retry, Snooze } from "./errors.js";
+import { DrmqError, PermanentFailure, Retry, Snooze, SoftTimeout } from "./errors.js";
 import { isFromStop, signalsAreKnown } from "./programs.js";
 import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
@@ -12,6 +12,7 @@ import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PA
 
 export const RESULT_BYTES_MAX = 200_000;
 const PROGRESS_BYTES_MAX = 1024;
+const TIMER_MS_MAX = 24 * 86_400_000; // setTimeout fires at once from 2 ** 31
 const PROGRESS_MS = 100;
 const DECLINE_MS_MAX = 60_000;
 // Few steps, so that failed jobs can still share a request.
@@ -34,6 +35,8 @@ export interface Job<Data> {
   readonly headers: Headers;
   /** Counts from 1, and rises only after a failure. */
   readonly attempt: number;
+  /** Whether a failure now makes a dead letter. It is undefined in a plain worker without the option `attempts`. */
+  readonly isLastAttempt?: boolean;
   /** Counts from 1, and also rises if a worker has returned the job without running it. */
   readonly delivery: number;
   /** The number of times that a handler has put it off. */
@@ -55,8 +58,8 @@ export interface RetryOptions {
   timeout?: Duration | null;
 }
 
-/** Times are in milliseconds. An absent field uses the group's setting. */
-export type Policy = { attempts?: number; backoff?: number[]; delays?: [Class<unknown>, number][]; timeout?: number };
+/** Times are in milliseconds. An absent field uses the group's setting. The broker enforces `groupAttempts`. */
+export type Policy = { attempts?: number; backoff?: number[]; delays?: [Class<unknown>, number][]; timeout?: number; softTimeout?: number; groupAttempts?: number };
 
 export interface Message {
   partition: number;
@@ -84,7 +87,10 @@ export type Outcome = {
 };
 export const RELEASE: Outcome = { route: "release" };
 
-export function policyOf({ backoff, delays = [], timeout }: RetryOptions): Policy {
+export function policyOf({ backoff, delays = [], timeout }: RetryOptions, softTimeout?: Duration | null): Policy {
+  const [hard, soft] = Object.entries({ timeout, softTimeout }).map(([name, time]) => (time === undefined || time === null ? undefined : milliseconds(name, time, 1)));
+  if (soft && hard && soft >= hard) throw new RangeError(`softTimeout must be shorter than timeout, which is ${hard / 1000} s`);
+  if (soft && soft > TIMER_MS_MAX) throw new RangeError("softTimeout must be at most 24 days");
   const range = backoff === undefined ? undefined : (typeof backoff === "object" ? backoff : [backoff, backoff]);
   const ms = range?.map((delay) => milliseconds("backoff", delay, 0, DELAY_MS_MAX));
   if (ms && !(ms.length === 2 && ms[0] <= ms[1])) throw new RangeError("backoff must be one delay, or the first and the longest");
@@ -94,7 +100,8 @@ export function policyOf({ backoff, delays = [], timeout }: RetryOptions): Polic
       if (typeof type !== "function") throw new TypeError("delays must be pairs of a class and a duration");
       return [type, milliseconds("delays", delay, 0, DELAY_MS_MAX)];
     }),
-    timeout: timeout === undefined || timeout === null ? undefined : milliseconds("timeout", timeout, 1),
+    timeout: hard,
+    softTimeout: soft,
   };
 }
 
@@ -162,6 +169,11 @@ export class RunningJob implements Job<unknown> {
     return this.message.id;
   }
 
+  get isLastAttempt(): boolean | undefined {
+    const attempts = this.policy.attempts ?? this.policy.groupAttempts;
+    return attempts ? this.attempt >= attempts : undefined;
+  }
+
   get signal(): AbortSignal {
     return (this.#controller ??= new AbortController()).signal;
   }
@@ -176,6 +188,20 @@ export class RunningJob implements Job<unknown> {
 
   abort(reason: string): void {
     (this.#controller ??= new AbortController()).abort(new DrmqError(`Job ${this.id} ${reason}`));
+  }
+
+  /** Calls the handler, and aborts the signal at the soft time limit. The handler's outcome still counts. */
+  async limit(handler: () => unknown): Promise<unknown> {
+    const abort = () => (this.#controller ??= new AbortController()).abort(new SoftTimeout("The job exceeded its soft time limit"));
+    const timer = setTimeout(abort, this.policy.softTimeout);
+    try {
+      return await handler();
+    } catch (error) {
+      const { name, cause } = Object(error); // Node's functions wrap the reason of a signal
+      throw name === "AbortError" && cause instanceof SoftTimeout ? cause : error;
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
   stop(reason: string): void {

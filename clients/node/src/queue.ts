@@ -61,7 +61,7 @@ export class Queue<Data = unknown, Result = unknown> {
   /** Runs the handler for each job. It resolves after SIGTERM, SIGINT or `options.signal`, once the running jobs are finished. */
   async work(handler: Handler<Data, Result>, { attempts, backoff, delays, timeout, ...options }: WorkOptions = {}): Promise<void> {
     if (typeof handler !== "function") throw new TypeError("The handler must be a function");
-    const policy = policyOf({ backoff, delays, timeout });
+    const policy = { ...policyOf({ backoff, delays, timeout }), groupAttempts: attempts };
     const perform = (job: RunningJob) => {
       job.policy = policy;
       return job.run(() => traced(this.name, this.name, job, async () => handler(job.parse() as Job<Data>)));

@@ -34,8 +34,9 @@ export interface JobInfo {
   job: string;
   firstJob: string;
   state: JobStatus["state"];
-  /** For a finished job, 0 can mean that the number is unknown. */
   attempts: number;
+  /** If false, `attempts` is 0, because the job has ended and the history lacks it. */
+  attemptsKnown?: boolean;
   retries: number;
   /** The number of times that a handler has put it off, unless that is 0. */
   snoozes?: number;
@@ -125,7 +126,7 @@ export function jobName(given: string | number, prefix = ""): string {
   return isPosition(id) || id.startsWith("id:") ? id : `id:${prefix}${id}`;
 }
 
-type FoundReply = Pick<JobInfo, "job" | "state" | "attempts" | "retries" | "snoozes"> & { first_job: string } &
+type FoundReply = Pick<JobInfo, "job" | "state" | "attempts" | "retries" | "snoozes"> & { first_job: string; attempts_known?: boolean } &
   Record<"task" | "worker" | "error", string | null> & Record<`${"sent" | "due" | "started" | "ended"}_at`, number | null>;
 
 async function findJob(client: Client, topic: string, id: string, request: Requester = (call) => client.request(call)): Promise<JobInfo> {
@@ -136,7 +137,18 @@ async function findJob(client: Client, topic: string, id: string, request: Reque
   const { job, first_job: firstJob, state, attempts, retries, snoozes, task, worker, error } = found;
   const [sentAt, dueAt, startedAt, endedAt] = [found.sent_at, found.due_at, found.started_at, found.ended_at].map((ms) => (ms ? new Date(ms) : undefined));
   const texts = { task: task ? (JSON.parse(`"${task}"`) as string) : undefined, worker: worker ?? undefined, error: error ?? undefined };
-  return { job, firstJob, state, attempts, retries, ...(snoozes ? { snoozes } : {}), ...texts, sentAt, dueAt, startedAt, endedAt };
+  const attemptsKnown = found.attempts_known ?? (attempts > 0 || !["done", "dead", "gone"].includes(state));
+  return { job, firstJob, state, attempts, attemptsKnown, retries, ...(snoozes ? { snoozes } : {}), ...texts, sentAt, dueAt, startedAt, endedAt };
+}
+
+/** Only the history knows the attempts of a finished job that has no id. The user may not read it, or the cluster may be older. */
+async function withLastRun(client: Client, topic: string, info: JobInfo): Promise<JobInfo> {
+  type Run = { outcome: string; attempt: number; task: string | null; worker: string | null; started_at: number | null; ended_at: number };
+  const path = `${topicPath(topic)}/jobs/history?job=${info.job}&group=${encodeURIComponent(client.group)}&limit=1`;
+  const run = await client.request<{ runs: Run[] }>({ method: "GET", path }).then(({ runs }) => runs.at(0), (error: unknown) => (isRetriable(error) ? Promise.reject(error) : undefined));
+  if (!run || !["done", "dead"].includes(run.outcome)) return info;
+  const times = { startedAt: run.started_at ? new Date(run.started_at) : undefined, endedAt: new Date(run.ended_at) };
+  return { ...info, ...times, attempts: run.attempt, attemptsKnown: true, task: info.task ?? run.task ?? undefined, worker: run.worker ?? undefined };
 }
 
 /** Returns the job's task if that is known not to be `task`. The user may only be allowed to send, or the brokers may be older. */
@@ -208,7 +220,7 @@ export function sentJob<Result>(client: Client, topic: string, { id, duplicate =
       const { state, status = state, attempt, snoozes, progress, error } = await client.request<ResultReply>({ method: "GET", path: path(position) });
       return { state: status, attempt, ...(snoozes ? { snoozes } : {}), progress: progress ? decodeResult(progress) : undefined, error: error ? decodeText(error) : undefined };
     },
-    info: () => find(),
+    info: () => find().then((info) => (info.attemptsKnown ? info : withLastRun(client, topic, info))),
     async cancel() {
       for (const deadline = performance.now() + client.timeout; ; await sleep(OUTBOX_POLL_MS)) {
         const position = await locateOwn().catch(unlessInOutbox);

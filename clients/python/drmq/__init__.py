@@ -14,6 +14,7 @@ from ._errors import (
     ResultTimeout,
     Retry,
     Snooze,
+    SoftTimeout,
 )
 from ._job import Job, current_job
 from ._queue import JobInfo, JobStatus, NewJob, Queue, SentJob
@@ -22,5 +23,5 @@ from ._worker import Worker
 __all__ = [
     "App", "Batch", "Error", "GatewayError", "Job", "JobExpired", "JobFailed", "JobInfo", "JobNotFound", "JobStatus",
     "NewJob", "NoResult", "PermanentFailure", "Queue", "ResultTimeout", "Retry", "SentJob", "SentTask", "Snooze",
-    "Task", "Worker", "current_job",
+    "SoftTimeout", "Task", "Worker", "current_job",
 ]

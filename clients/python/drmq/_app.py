@@ -30,6 +30,7 @@ from ._log import log
 from ._models import InvalidValue, Parameters, Typed
 from ._outbox_table import connector
 from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
+from ._soft_timeout import limited
 from ._values import KEEP_MS_MAX, Duration, Id, Limits, Rate, as_text, encode, limits_of, milliseconds
 from ._worker import Worker
 
@@ -469,17 +470,17 @@ class App:
         self, /, *, name: str | None = None, queue: str = "tasks", timeout: Duration | None = TIMEOUT,
         attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
         delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
-        priority: int = 0, expires: Duration | None = None,
+        priority: int = 0, expires: Duration | None = None, soft_timeout: Duration | None = None,
     ) -> Decorator: ...
 
     def task(
         self, function: Callable[..., Any] | None = None, /, *, name: str | None = None, queue: str = "tasks",
         timeout: Duration | None = TIMEOUT, attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
         delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
-        priority: int = 0, expires: Duration | None = None,
+        priority: int = 0, expires: Duration | None = None, soft_timeout: Duration | None = None,
     ) -> Any:
         """A decorator that makes a plain or an async function a task."""
-        policy = Policy.parse(attempts, backoff, timeout, delays)
+        policy = Policy.parse(attempts, backoff, timeout, delays, soft_timeout)
         message_of(NewJob(None, keep_result=keep_result, expires=expires))
 
         def register(function: Callable[..., Any]) -> Task[..., Any]:
@@ -601,6 +602,8 @@ class App:
 
     def _prepare(self, name: str, job: Job) -> Task[..., Any]:
         """A hook may load the task. If it fails for an unknown task, a newer worker may still run the job."""
+        if self._before_job and name in self.tasks:
+            job._policy = self.tasks[name]._policy
         try:
             for before in self._before_job:
                 before(job)
@@ -647,7 +650,7 @@ class App:
         if is_callback:
             summary = json.loads(job.headers[SUMMARY_HEADER])
             args.insert(0, Batch(self.queue(summary["queue"]), summary, task._parameters.batch.unpack))
-        value = task.function(*args, **kwargs)
+        value = limited(task.function, task._policy.soft_timeout_ms)(*args, **kwargs)
         if value is None or not inspect.isawaitable(value):
             return value
         if "django.db" in sys.modules:  # this keeps the ORM's calls in this thread, whose connections are checked

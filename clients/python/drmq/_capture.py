@@ -117,6 +117,7 @@ class Capture:
         headers = {KEEP_HEADER: "1"} if task._options.get("keep_result") is not None else {}
         message = {"partition": 0, "offset": 0, "delivery": self.attempt, "value": value, "headers": headers}
         job = CapturingJob(task.queue, message | {"snoozes": self.snoozes})._begin()
+        job._policy = task._policy
         values, named = task._arguments(job.data, len(batch))
 
         def finish(result: object) -> object:

@@ -45,6 +45,13 @@ class ResultTimeout(Error, TimeoutError):
     """The job has not ended in time. It stays queued."""
 
 
+class SoftTimeout(Error):
+    """It is raised in a handler that has run for its `soft_timeout`. The handler can clean up until `timeout`."""
+
+    def __init__(self, message: str = "The job exceeded its soft time limit") -> None:
+        super().__init__(message)
+
+
 class PermanentFailure(Error):
     """Raise it in a handler to make the job a dead letter without further attempts."""
 

@@ -57,11 +57,13 @@ class Policy(NamedTuple):
     backoff_ms: tuple[int, int] | None = None
     timeout_ms: int | None = None
     delays_ms: Mapping[type[BaseException], int] = {}
+    soft_timeout_ms: int | None = None
+    group_attempts: int | None = None  # of a plain queue; the broker enforces them
 
     @classmethod
     def parse(
         cls, attempts: int | None, backoff: Backoff | None, timeout: Duration | None,
-        delays: Mapping[type[BaseException], Duration] | None,
+        delays: Mapping[type[BaseException], Duration] | None, soft_timeout: Duration | None = None,
     ) -> "Policy":
         if attempts is not None and not 1 <= attempts < 2**32 - 1:
             raise ValueError(f"attempts must be at least 1 and below {2**32 - 1}, not {attempts}")
@@ -73,7 +75,11 @@ class Policy(NamedTuple):
         if not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in delays or {}):
             raise TypeError("The keys of delays must be exception classes")
         delays_ms = {kind: milliseconds("delays", delay, 0, DELAY_MS_MAX) for kind, delay in (delays or {}).items()}
-        return cls(attempts, range_ms, None if timeout is None else milliseconds("timeout", timeout, 1), delays_ms)
+        timeout_ms = None if timeout is None else milliseconds("timeout", timeout, 1)
+        soft_ms = None if soft_timeout is None else milliseconds("soft_timeout", soft_timeout, 1)
+        if soft_ms and timeout_ms and soft_ms >= timeout_ms:
+            raise ValueError(f"soft_timeout must be shorter than timeout, which is {timeout_ms / 1000:g} s")
+        return cls(attempts, range_ms, timeout_ms, delays_ms, soft_ms)
 
     def delay_ms(self, attempt: int, error: BaseException) -> int | None:
         if isinstance(error, Retry) and error.after_ms is not None:
@@ -169,6 +175,12 @@ class Job:
         pairs = (pair for pair in pairs if pair[0] != _values.PARENT_HEADER)  # a handler may pass its headers on
         last = ((name, value[-1] if isinstance(value, list) else value) for name, value in pairs)
         return {name: value for name, value in last if isinstance(name, str) and isinstance(value, str)}
+
+    @property
+    def is_last_attempt(self) -> bool | None:
+        """Whether a failure now makes a dead letter. It is None in a plain worker without the option `attempts`."""
+        attempts = self._policy.attempts or self._policy.group_attempts
+        return self.attempt >= attempts if attempts else None
 
     @property
     def lost(self) -> bool:

@@ -3,6 +3,7 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import functools
 import itertools
 import json
@@ -163,7 +164,7 @@ class JobInfo:
     job: str  # its present position
     first_job: str
     state: str
-    attempts: int  # for a finished job, 0 can mean that the number is unknown
+    attempts: int
     retries: int
     task: str | None
     worker: str | None
@@ -173,6 +174,11 @@ class JobInfo:
     started_at: datetime | None
     ended_at: datetime | None
     snoozes: int = 0
+    attempts_known: bool = True  # if not, `attempts` is 0, because the job has ended and the history lacks it
+
+
+def time_of(ms: int | None) -> datetime | None:
+    return datetime.fromtimestamp(ms / 1000, timezone.utc) if ms else None
 
 
 def is_position(id: str) -> bool:
@@ -220,7 +226,24 @@ class SentJob:
 
     def info(self) -> JobInfo:
         """Returns the job's state, attempts, error, times and worker. Raises JobNotFound or GatewayError."""
-        return self._info(self.queue._seconds)
+        info = self._info(self.queue._seconds)
+        return info if info.attempts_known else self._with_last_run(info)
+
+    def _with_last_run(self, info: JobInfo) -> JobInfo:
+        """Only the history knows the attempts of a finished job that has no id."""
+        query = f"job={info.job}&group={quote(self.queue.group, safe='')}&limit=1"
+        try:
+            runs = self.queue._request("GET", f"{self.queue._path}/jobs/history?{query}")["runs"]
+        except GatewayError as error:
+            if error.retriable:
+                raise
+            return info  # the user may not read it, or the cluster is older
+        if not runs or (run := runs[0])["outcome"] not in ("done", "dead"):
+            return info
+        return dataclasses.replace(
+            info, attempts=run["attempt"], attempts_known=True, task=info.task or run["task"], worker=run["worker"],
+            started_at=time_of(run["started_at"]), ended_at=time_of(run["ended_at"]),
+        )
 
     def _info(self, seconds: float) -> JobInfo:
         path = f"{self.queue._path}/jobs/find?job={quote(self.id, safe='')}"
@@ -231,9 +254,10 @@ class SentJob:
                 raise JobNotFound(f"Job {self.id} of queue {self.queue.name} was not found: {error}") from error
             raise
         reply |= {name: reply.get(name) or 0 for name in ("attempts", "snoozes")}
+        reply.setdefault("attempts_known", reply["attempts"] > 0 or reply["state"] not in ("done", "dead", "gone"))
         fields = {name: reply[name] for name in JobInfo.__dataclass_fields__}
         for name in "sent_at", "due_at", "started_at", "ended_at":
-            fields[name] = fields[name] and datetime.fromtimestamp(fields[name] / 1000, timezone.utc)
+            fields[name] = time_of(fields[name])
         return JobInfo(**fields | {"task": fields["task"] and json.loads(f'"{fields["task"]}"')})
 
     def _path_of(self, position: str) -> str:
@@ -457,7 +481,8 @@ class Queue:
         self._serve()
         return Worker(
             lambda: Source(self._gateway, self.group, {self.name: attempts}, {self.name: self._limits}), handler,
-            Policy.parse(None, backoff, timeout, delays), concurrency, lease, prefetch, stop_timeout,
+            Policy.parse(None, backoff, timeout, delays)._replace(group_attempts=attempts), concurrency, lease,
+            prefetch, stop_timeout,
         )
 
     def work(

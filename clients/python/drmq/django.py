@@ -36,7 +36,7 @@ BaseTaskBackend: Any = backends.BaseTaskBackend
 
 APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts", "ids_per_task"}
 OPTIONS = APP_OPTIONS | {"attempts", "backoff", "delays", "timeout", "keep_result", "database"}
-OPTIONS |= {"limits", "outbox", "send_timeout"}
+OPTIONS |= {"limits", "outbox", "send_timeout", "soft_timeout"}
 ID_HEADER, ENQUEUED_HEADER = "django-task-id", "django-enqueued-at"
 ARGUMENT_BYTES_MAX = 20_000  # larger arguments are not copied into the result
 SEND_TIMEOUT = "5s"  # a view waits for this long
@@ -119,7 +119,7 @@ class DjangoApp(_app.App):
         self._follows_transactions = options.get("outbox") == "all"
         self._policy = Policy.parse(
             options.get("attempts", _app.ATTEMPTS), options.get("backoff", _app.BACKOFF),
-            options.get("timeout", _app.TIMEOUT), options.get("delays"),
+            options.get("timeout", _app.TIMEOUT), options.get("delays"), options.get("soft_timeout"),
         )
         for name, limits in options.get("limits", {}).items():
             if not isinstance(limits, dict) or limits.keys() - {"rate", "concurrency"}:
