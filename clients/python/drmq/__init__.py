@@ -18,10 +18,11 @@ from ._errors import (
 )
 from ._job import Job, current_job
 from ._queue import JobInfo, JobStatus, NewJob, Queue, SentJob
+from ._threads import call_async
 from ._worker import Worker
 
 __all__ = [
     "App", "Batch", "Error", "GatewayError", "Job", "JobExpired", "JobFailed", "JobInfo", "JobNotFound", "JobStatus",
     "NewJob", "NoResult", "PermanentFailure", "Queue", "ResultTimeout", "Retry", "SentJob", "SentTask", "Snooze",
-    "SoftTimeout", "Task", "Worker", "current_job",
+    "SoftTimeout", "Task", "Worker", "call_async", "current_job",
 ]

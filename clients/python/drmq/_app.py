@@ -1,16 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Named tasks. The job of a task is {"task": NAME, "args": [...], "kwargs": {...}}."""
 
-import asyncio
 import contextlib
 import copy
 import functools
-import importlib
-import inspect
 import json
 import os
 import sys
-import threading
 import time
 import uuid
 from collections.abc import Callable, Container, Coroutine, Iterable, Mapping, Sequence
@@ -19,17 +15,18 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
-from . import _batch, _orm, _outbox, _trace
+from . import _batch, _loop, _orm, _outbox, _sqlalchemy, _threads, _trace
 from ._batch import STARTER, SUMMARY_HEADER, Batch, OutboxBatch
 from ._codec import Codec
 from ._errors import Error, GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry, Snooze
 from ._forwarder import Forwarder
-from ._job import Backoff, Job, Policy, Process, UnknownTask, current, current_job
+from ._job import Backoff, Job, Policy, UnknownTask, current, current_job
 from ._leases import Source
 from ._log import log
 from ._models import InvalidValue, Parameters, Typed
 from ._outbox_table import connector
 from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
+from ._signature import signature_of, suits_decorator
 from ._soft_timeout import limited
 from ._values import KEEP_MS_MAX, Duration, Id, Limits, Rate, as_text, encode, limits_of, milliseconds
 from ._worker import Worker
@@ -97,7 +94,7 @@ class SentTask(SentJob, Generic[R]):
                     raise
                 if time.monotonic() >= deadline:
                     raise ResultTimeout(f"The job was not cancelled. {error}. {IN_OUTBOX}") from None
-            time.sleep(OUTBOX_POLL_SECONDS)
+            _threads.pause(OUTBOX_POLL_SECONDS)
 
     def _info(self, seconds: float) -> JobInfo:
         info = super()._info(seconds)
@@ -117,7 +114,7 @@ class SentTask(SentJob, Generic[R]):
                 raise
             if time.monotonic() >= deadline:
                 raise ResultTimeout(f"{error}. {IN_OUTBOX}") from None
-        time.sleep(min(wait, OUTBOX_POLL_SECONDS))
+        _threads.pause(min(wait, OUTBOX_POLL_SECONDS))
         return None
 
     def _other_task(self, seconds: float) -> str | None:
@@ -144,7 +141,7 @@ class SentTask(SentJob, Generic[R]):
 
     async def result_async(self, timeout: Duration | None = None) -> R:
         if self._commit:
-            await asyncio.to_thread(self._check_commit)
+            await self.queue._in_thread(self._check_commit)
         return cast(R, self._codec.unpack(await super().result_async(timeout)))
 
 
@@ -157,7 +154,7 @@ class Task(Generic[P, R]):
         functools.update_wrapper(self, function)
         self.app, self.function, self.name, self.queue = app, function, name, queue
         self._policy, self._options = policy, options
-        self._signature = inspect.signature(function)
+        self._signature = signature_of(function)
         self._bound: tuple[tuple[Any, ...], dict[str, Any]] = (), {}
         self._shared: list[Parameters] = []
 
@@ -186,7 +183,7 @@ class Task(Generic[P, R]):
     ) -> "Task[P, R]":
         """Returns a copy that sends with these options of `Queue.send`.
 
-        With a `connection` of psycopg or Django, the job is a row of the outbox in that connection's transaction.
+        With a `connection` of SQLAlchemy, psycopg, asyncpg or Django, the job is an outbox row in its transaction.
         `connection=False` sends it at once, also if Django has the option "outbox": "all".
         """
         given = dict(
@@ -202,11 +199,30 @@ class Task(Generic[P, R]):
         return self._send([self._data(args, kwargs)])[0]
 
     async def send_async(self, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
-        if _outbox.is_async(connection := self._options.get("connection")):
+        """Like `send`. Cancelling it ends the retries, but a request that is under way may still store the job."""
+        if _outbox.is_async(connection := self._options.get("connection")) and not self.app._before_send:
             sent, statements = self._rows([self._data(args, kwargs)])
             await _outbox.insert_async(connection, self.queue, statements)
             return sent[0]
-        return (await self.app._in_thread(functools.partial(self._send, [self._data(args, kwargs)]), connection))[0]
+        data = self._data(args, kwargs)
+        return (await self._in_thread(lambda task: task._send([data])))[0]
+
+    async def send_many_async(self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
+        """Like `send_many`, for a coroutine."""
+        return await cast(Task[..., R], self)._in_thread(lambda task: task.send_many(items))
+
+    async def batch_async(
+        self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
+        on_failure: Callback[R] | None = None, id: Id | None = None,
+    ) -> Batch[R]:
+        """Like `batch`, for a coroutine."""
+        task = cast(Task[..., R], self)
+        return await task._in_thread(lambda same: same.batch(items, then=then, on_failure=on_failure, id=id))
+
+    async def _in_thread(self, function: "Callable[[Task[..., R]], T]") -> T:
+        connection = _sqlalchemy.unscoped(self._options.get("connection"))
+        task = self if connection is None else self.options(connection=connection)
+        return await self.app._in_thread(lambda: function(task), connection, self.app.queue(self.queue))
 
     def send_many(self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
         """Sends one job for each item, with few requests. After an error, some of them may be stored."""
@@ -229,8 +245,8 @@ class Task(Generic[P, R]):
         if (connection := task._connection()) is None or Capturing.gateway:
             summary = _batch.start(queue, task._upload(items, then, on_failure, {}), task._own_id(id))
             return Batch(queue, summary, task._result.unpack)
-        if _outbox.is_async(connection):
-            raise ValueError("Batches take no connection that is asynchronous. Send a task that starts the batch")
+        if _outbox.is_async(connection) and not _threads.this_thread.call:
+            raise ValueError("Batches take no connection that is asynchronous, except in batch_async")
         _outbox.check(NewJob(None, priority=task._options.get("priority", 0)))
         items, fields = list(task._listed(items)), {"group": queue.group}
         options = {"connection": connection, "keep_result": "7d", "priority": task._options.get("priority", 0)}
@@ -302,7 +318,8 @@ class Task(Generic[P, R]):
         try:
             self._signature.bind(*before, *args, **kwargs)
         except TypeError as error:
-            raise TypeError(f"Wrong arguments for task {self.name}: {error}") from None
+            if not suits_decorator(self.function, [*before, *args], kwargs):
+                raise TypeError(f"Wrong arguments for task {self.name}: {error}") from None
         if Capturing.gateway:
             Capturing.gateway.tasks[self.name] = self
         args, kwargs = self._parameters.pack(args, kwargs, len(before))
@@ -312,7 +329,7 @@ class Task(Generic[P, R]):
     def _parameters(self) -> Parameters:
         """It is made at the first use, so that annotations can name later classes. The copies of a task share it."""
         if not self._shared:
-            self._shared.append(Parameters(self.app._codec, self.function, self._signature))
+            self._shared.append(Parameters(self.app._codec, self.function, signature_of(self.function)))
         return self._shared[0]
 
     @property
@@ -365,7 +382,7 @@ class Task(Generic[P, R]):
     def _send_options(self) -> dict[str, Any]:
         headers = dict(self._options.get("headers", {}))
         for hook in self.app._before_send:
-            hook(self.name, headers)
+            _loop.finish_in_sender(hook(self.name, headers))
         return {name: value for name, value in self._options.items() if name != "connection"} | {"headers": headers}
 
     def _send(self, jobs: list[dict[str, Any]]) -> list[SentTask[R]]:
@@ -458,7 +475,6 @@ class App:
         self._before_job: list[Callable[[Job], object]] = []
         self._after_job: list[Callable[[Job, BaseException | None], object]] = [lambda *_: _orm.close_old()]
         self._before_send: list[Callable[[str, dict[str, str]], object]] = []
-        self._thread = threading.local()
 
     @overload
     def task(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, R]: ...
@@ -578,8 +594,10 @@ class App:
     def _after_commit(self, function: Callable[[], None]) -> None:
         function()
 
-    async def _in_thread(self, function: Callable[[], T], connection: object) -> T:
-        return await asyncio.to_thread(function)
+    async def _in_thread(self, function: Callable[[], T], connection: object, queue: Queue) -> T:
+        if connection is None or connection is False:
+            return await queue._in_thread(function)
+        return await _threads.in_thread(function, _threads.DATABASE)
 
     def _known_queues(self) -> Container[str]:
         return {task.queue for task in self.tasks.values()}
@@ -606,7 +624,7 @@ class App:
             job._policy = self.tasks[name]._policy
         try:
             for before in self._before_job:
-                before(job)
+                _loop.finish(before(job), job)
         except (PermanentFailure, Retry, Snooze):
             raise
         except Exception as error:
@@ -637,9 +655,10 @@ class App:
             finally:
                 for after in self._after_job:
                     try:
-                        after(job, error)
+                        _loop.finish(after(job, error), job)
                     except Exception:
                         log.exception("An after_job hook failed for job %s", job)
+                _loop.end(job)
 
     def _call(self, task: Task[..., Any], job: Job) -> object:
         job._policy = task._policy
@@ -651,15 +670,7 @@ class App:
             summary = json.loads(job.headers[SUMMARY_HEADER])
             args.insert(0, Batch(self.queue(summary["queue"]), summary, task._parameters.batch.unpack))
         value = limited(task.function, task._policy.soft_timeout_ms)(*args, **kwargs)
-        if value is None or not inspect.isawaitable(value):
-            return value
-        if "django.db" in sys.modules:  # this keeps the ORM's calls in this thread, whose connections are checked
-            return importlib.import_module("asgiref.sync").async_to_sync(job._await)(value)
-        if Process.loop:
-            return asyncio.run_coroutine_threadsafe(job._await(value), Process.loop).result()
-        if not hasattr(self._thread, "loop"):  # it is kept, because connection pools belong to one loop
-            self._thread.loop = asyncio.new_event_loop()
-        return self._thread.loop.run_until_complete(job._await(value))
+        return _loop.finish_handler(value, job)
 
 
 class TaskWorker(Worker):

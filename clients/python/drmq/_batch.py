@@ -15,6 +15,7 @@ from urllib.parse import quote
 from ._errors import Error, GatewayError, JobFailed, NoResult, PermanentFailure, ResultTimeout
 from ._gateway import POLL_SECONDS
 from ._queue import BATCH_JOBS, Queue, SentJob, batches, deadline_of, value_of
+from ._threads import pause
 from ._values import Duration, encode
 
 SUMMARY_HEADER = "drmq-batch-summary"
@@ -111,7 +112,7 @@ class Batch(Generic[R_co]):
         while self.refresh().state == "sending":
             if time.monotonic() > deadline:
                 raise Error(f"Cannot cancel batch {self.id} of queue {self.queue.name}: its jobs are still being sent")
-            time.sleep(0.1)
+            pause(0.1)
         running: list[str] = []  # these come last, or their workers would take further jobs of the batch
         for page in self._pages():
             pending = [reply for reply in page if reply["state"] == "pending"]

@@ -26,6 +26,7 @@ from concurrent.futures import ThreadPoolExecutor
 from multiprocessing.connection import Connection
 from typing import Any, cast
 
+from . import _loop
 from ._app import App
 from ._family import kill_family
 from ._job import ACK, CHECK_SECONDS, Outcome, Process, TaskJob, current
@@ -182,18 +183,15 @@ def run_concurrently(app: App, parent: Parent, concurrency: int, max_memory: int
                     pool.submit(run, *order)
 
     async def beat() -> None:
+        reader.start()
         while reader.is_alive():
             parent.slots[0][BEAT] = now_ms()
             Programs.sample()
             await asyncio.sleep(CHECK_SECONDS)
 
-    Process.loop = loop = asyncio.new_event_loop()
+    loop = _loop.own_loop().loop
     pool, reader = ThreadPoolExecutor(concurrency, "drmq-job"), threading.Thread(target=read, daemon=True)
-    reader.start()
-    beating = loop.create_task(beat())
-    while not beating.done():
-        with contextlib.suppress(SystemExit, KeyboardInterrupt):  # from a coroutine, whose job fails with it
-            loop.run_until_complete(beating)
+    _loop.share_while(beat())
 
 
 def main(fd: int, board_fd: int, index: int, times_fd: int) -> None:

@@ -19,6 +19,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from ._errors import GatewayError
+from ._threads import pause, this_thread
 
 # The gateway gives up on the brokers after 10 s, and closes a connection that is idle for 75 s.
 RESPONSE_SECONDS = 15.0
@@ -196,6 +197,7 @@ class Gateway:
         limit = CONNECT_SECONDS if len(urls) > 1 else math.inf
         self._endpoints = [Endpoint(one, ca, limit, headers or {}) for one in urls]
         self._current, self._login = 0, Login(token)
+        self._outage: str | None = None  # why `retry` has given up, until a request succeeds
 
     def once(
         self, method: str, path: str, body: str = "", *, key: str | None = None, timeout: float = RESPONSE_SECONDS,
@@ -221,15 +223,24 @@ class Gateway:
     ) -> dict[str, Any]:
         """Repeats an idempotent request for `seconds`, and on every gateway. A long poll may take `wait` seconds."""
         deadline, failures = time.monotonic() + seconds, 0
+        if call := this_thread.call:
+            pause(0)
+            if outage := self._outage:  # the time in the pool's queue counts, or that queue would grow without limit
+                deadline -= call.queued_seconds
+                if call.queued_seconds > seconds + 1:
+                    raise GatewayError(f"The request was not sent in time, because earlier ones have failed: {outage}")
         while True:
             try:
                 timeout = min(wait + RESPONSE_SECONDS, max(0, deadline - time.monotonic()) + 5)
-                return self.once(method, path, body, key=key, timeout=timeout, headers=headers)
+                reply = self.once(method, path, body, key=key, timeout=timeout, headers=headers)
+                self._outage = None
+                return reply
             except GatewayError as error:
                 left = deadline - time.monotonic()
                 if not error.retriable or (left <= 0 and failures + 1 >= len(self._endpoints)):
+                    self._outage = str(error) if error.retriable else None
                     raise
-            time.sleep(max(0, min(left, backoff(failures))))
+            pause(max(0, min(left, backoff(failures))))
             failures += 1
 
     def is_local(self) -> bool:

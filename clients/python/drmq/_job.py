@@ -33,6 +33,7 @@ from ._values import (
 )
 
 if TYPE_CHECKING:
+    from ._loop import JobTask
     from ._queue import Queue
 
 RESULT_BYTES_MAX = 200_000
@@ -135,6 +136,7 @@ class Job:
     _began = _ended = 0.0  # of its run, by the monotonic clock; 0 if unknown
     _result = _follow_up = _progress = _sent_progress = ""  # as JSON for the gateway
     _chained: dict[str, list[str]] | None = None
+    _async_task: "JobTask | None" = None  # if it has an async hook
     _is_finished = _is_logged = _is_cancelled = False
     _is_excused = _is_isolated = False  # it ran in a shared process that ended; it must not share the next one
     _stop_time = math.inf  # when it was asked to stop

@@ -25,6 +25,7 @@ from uuid import UUID
 from ._batch import Batch
 from ._codec import MODEL, TAG, Codec, parse_datetime
 from ._log import log
+from ._signature import may_supply_arguments
 
 FIELDS = "__dataclass_fields__"
 RESULT = "the result"
@@ -71,6 +72,15 @@ def has_tagged_model(value: object) -> bool:
     if isinstance(value, dict):
         return value.get(TAG) == MODEL or any(map(has_tagged_model, value.values()))
     return isinstance(value, list) and any(map(has_tagged_model, value))
+
+
+def model_name(value: object) -> str | None:
+    """Returns the class of the first model in a value, whether that is packed or not."""
+    if isinstance(value, dict):
+        return str(value.get("name")) if value.get(TAG) == MODEL else model_name(list(value.values()))
+    if isinstance(value, list | tuple | set | frozenset):
+        return next(filter(None, map(model_name, value)), None)
+    return type(value).__name__ if dataclasses.is_dataclass(value) or is_pydantic(type(value)) else None
 
 
 def item_hints(cls: Any, args: tuple[Any, ...], count: int, path: str) -> list[Any]:
@@ -253,6 +263,7 @@ class Parameters:
 
     def __init__(self, codec: Codec, function: Callable[..., Any], signature: inspect.Signature) -> None:
         names, self._codec = getattr(inspect.unwrap(function), "__globals__", {}), codec
+        self._signature, self._is_decorated = signature, may_supply_arguments(function)
         self._by_position: list[Typed] = []
         self._by_name: dict[str, Typed] = {}
         self._other_args = self._other_kwargs = self.batch = Typed(codec)
@@ -291,6 +302,26 @@ class Parameters:
         return self._convert(Typed.unpack, args, kwargs, first)
 
     def _convert(self, how: Any, args: Sequence[Any], kwargs: dict[str, Any], first: int) -> tuple[Any, Any]:
-        codecs = self._by_position[first:] + [self._other_args] * len(args)
         named = {key: how(self._by_name.get(key, self._other_kwargs), arg) for key, arg in kwargs.items()}
-        return [how(codecs[i], arg) for i, arg in enumerate(args)], named
+        errors = []
+        for start in self._starts(args, kwargs, first) if self._is_decorated else [first]:
+            codecs = self._by_position[start:] + [self._other_args] * len(args)
+            try:
+                return [how(codecs[i], arg) for i, arg in enumerate(args)], named
+            except TypeError as error:
+                errors.append(error)
+        raise errors[0]
+
+    def _starts(self, args: Sequence[Any], kwargs: dict[str, Any], first: int) -> Sequence[int]:
+        """Returns the positions that the first argument may have, because a decorator can put its own before it."""
+        starts = range(first, max(first, len(self._by_position) - len(args)) + 1)
+        if models := [(i, name) for i, arg in enumerate(args) if (name := model_name(arg))]:
+            codecs = self._by_position + [self._other_args] * (first + len(args))
+            words = [re.findall(r"\w+", str(split(typed.hint))) for typed in codecs]
+            if matching := [start for start in starts if all(name in words[start + i] for i, name in models)]:
+                return matching
+        try:
+            self._signature.bind(*[None] * first, *args, **kwargs)
+        except TypeError:
+            return starts
+        return [first]

@@ -5,16 +5,17 @@ docs/outbox.md describes the table.
 """
 
 import contextlib
+import functools
 import inspect
 import itertools
 import json
 import re
 import time
 import uuid
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
 
-from . import _trace
+from . import _sqlalchemy, _threads, _trace
 from ._log import log
 from ._outbox_table import VERSION, Connector, Database, vendor_of
 from ._queue import Capturing, NewJob, Queue, message_of
@@ -25,8 +26,19 @@ ID_BYTES_MAX = 255
 JOB_BYTES_MAX = 8 << 20  # of a row's data and options
 WAKE_SECONDS = 0.01  # the least time between two notifications of a process
 NAME_RULE = "A queue's name must have 1 to 249 letters, digits and characters of ._-"
+COLUMNS = "id", "queue", "data", "options"
 
-Statement = tuple[str, list[str]]
+
+class Statement(NamedTuple):
+    """One INSERT. A row has the COLUMNS, and then its version."""
+
+    rows: Sequence[tuple[str, str, str, str, int]]
+    has_version: bool  # a role may have INSERT on only the other columns
+
+    def for_driver(self) -> tuple[str, list[str]]:
+        columns = ", ".join(("version",) * self.has_version + COLUMNS)
+        values = ",".join(f"({row[4]},%s,%s,%s,%s)" if self.has_version else "(%s,%s,%s,%s)" for row in self.rows)
+        return f"INSERT INTO drmq_outbox ({columns}) VALUES {values}", [value for row in self.rows for value in row[:4]]
 
 
 def is_queue_name(name: str) -> bool:
@@ -60,8 +72,9 @@ def prepare(queue: Queue, name: str, jobs: list[NewJob], id: str | None = None) 
             options = message_of(job, job.id is not None, queue._result_group, trace)
             if job.until_finished:
                 options["dedup_until"] = "finished"
-            rows.append((id or str(uuid.uuid4()), queue.name, options.pop("value"), encode(options)))
-            check_size(*rows[-1][2:])
+            version = VERSION if job.replace else 1
+            rows.append((id or str(uuid.uuid4()), queue.name, options.pop("value"), encode(options), version))
+            check_size(*rows[-1][2:4])
     ids = [row[0] for row in rows]
 
     if Capturing.gateway:
@@ -71,20 +84,15 @@ def prepare(queue: Queue, name: str, jobs: list[NewJob], id: str | None = None) 
     def statements() -> Iterator[Statement]:
         for first in range(0, len(rows), INSERT_ROWS):
             some = slice(first, first + INSERT_ROWS)
-            if any(job.replace for job in jobs[some]):
-                column, values = "version, ", [f"({VERSION if job.replace else 1},%s,%s,%s,%s)" for job in jobs[some]]
-            else:  # a role may have INSERT on only the other columns
-                column, values = "", ["(%s,%s,%s,%s)"] * len(rows[some])
-            text = f"INSERT INTO drmq_outbox ({column}id, queue, data, options) VALUES {','.join(values)}"
-            yield text, [value for row in rows[some] for value in row]
+            yield Statement(rows[some], any(job.replace for job in jobs[some]))
 
     return ids, list(statements())
 
 
 def is_async(connection: Any) -> bool:
-    """Whether it is a connection of asyncpg, or an AsyncConnection of psycopg."""
+    """Whether it is a connection of asyncpg, or an async one of psycopg or SQLAlchemy."""
     is_psycopg = hasattr(connection, "pgconn") and inspect.iscoroutinefunction(getattr(connection, "execute", None))
-    return is_psycopg or hasattr(connection, "is_in_transaction")
+    return is_psycopg or hasattr(connection, "is_in_transaction") or _sqlalchemy.is_async(connection)
 
 
 class Waker:
@@ -107,9 +115,19 @@ class Waker:
 
 
 def has_committed(driver: Any) -> bool:
-    """Whether a connection of psycopg commits each statement."""
+    """Whether a connection of psycopg or asyncpg commits each statement."""
+    if hasattr(driver, "is_in_transaction"):
+        return not driver.is_in_transaction()
     status = getattr(getattr(driver, "info", None), "transaction_status", None)
     return bool(status == 0 and getattr(driver, "autocommit", False))
+
+
+@functools.cache
+def warn_once_of_autocommit() -> None:
+    log.warning(
+        "A job was put into the outbox outside a transaction, so no rollback can undo it. Begin a transaction first. "
+        "With SQLAlchemy, pass the session itself, and do not use AUTOCOMMIT"
+    )
 
 
 class Commit:
@@ -131,20 +149,31 @@ class Commit:
 def insert(connection: Any, queue: str, statements: list[Statement]) -> Commit | None:
     if Capturing.gateway:
         return None
+    if call := _threads.this_thread.call:
+        _threads.pause(0)
+        if is_async(connection):
+            call.await_in_caller(insert_async(connection, queue, statements))
+            return None
+    if _sqlalchemy.is_sync(connection):
+        for rows, has_version in statements:
+            if has_committed(_sqlalchemy.insert(connection, COLUMNS + ("version",) * has_version, rows)):
+                warn_once_of_autocommit()
+        return None
     if is_async(connection) or not hasattr(connection, "cursor") or inspect.iscoroutinefunction(connection.cursor):
         raise TypeError(
-            "connection must be one of psycopg or Django, and not a pool. With asyncpg or an AsyncConnection, use "
-            "send_async. With SQLAlchemy, pass session.connection().connection"
+            "connection must be a session or a connection of SQLAlchemy, psycopg, asyncpg or Django, and not a pool or "
+            "an engine. If it is asynchronous, use send_async"
         )
     cursor = connection.cursor()
     try:
         for statement in statements:
-            cursor.execute(*statement)
+            cursor.execute(*statement.for_driver())
     finally:
         cursor.close()
     if hasattr(connection, "on_commit"):
         return Commit(connection, queue) if connection.in_atomic_block or connection.get_autocommit() else None
     if has_committed(connection):
+        warn_once_of_autocommit()
         Waker.wake(connection, queue)
     return None
 
@@ -156,13 +185,17 @@ def numbered(text: str) -> str:
 
 
 async def insert_async(connection: Any, queue: str, statements: list[Statement]) -> None:
+    if _sqlalchemy.is_async(connection):
+        await _sqlalchemy.unscoped(connection).run_sync(insert, queue, statements)
+        return
     is_psycopg = hasattr(connection, "pgconn")
-    for text, values in statements:
+    for text, values in map(Statement.for_driver, statements):
         await (connection.execute(text, values) if is_psycopg else connection.execute(numbered(text), *values))
-    is_over = has_committed(connection) if is_psycopg else not connection.is_in_transaction()
-    if statements and is_over and (statement := Waker.statement(queue)):
-        with contextlib.suppress(Exception):
-            await connection.execute(statement)
+    if statements and has_committed(connection):
+        warn_once_of_autocommit()
+        if statement := Waker.statement(queue):
+            with contextlib.suppress(Exception):
+                await connection.execute(statement)
 
 
 def has_row(connect: Connector, id: str) -> bool | None:

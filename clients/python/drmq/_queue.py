@@ -17,10 +17,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 from urllib.parse import quote
 
-from . import _trace, _values
+from . import _threads, _trace, _values
 from ._errors import Error, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout, explained
 from ._gateway import POLL_SECONDS, Gateway
 from ._job import Backoff, Job, Policy
@@ -45,6 +45,8 @@ from ._worker import Handler, Worker
 BATCH_JOBS = 1000
 BATCH_BYTES = 1 << 20
 TEST_URL = "DRMQ_TEST_URL"  # set by the pytest fixture
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -204,7 +206,7 @@ class SentJob:
     async def result_async(self, timeout: Duration | None = None) -> Any:
         """Like `result`. It occupies no thread between its requests."""
         begin, deadline, found = time.monotonic(), deadline_of(timeout), list[str]()
-        while not (result := await asyncio.to_thread(self._poll, found, deadline, 0)):
+        while not (result := await self.queue._in_thread(lambda: self._poll(found, deadline, 0))):
             await asyncio.sleep(min(0.5, 0.005 + (time.monotonic() - begin) / 8))
         return result[0]
 
@@ -222,7 +224,7 @@ class SentJob:
         return self.queue._cancel([self._position(self.queue._seconds)]) > 0
 
     async def cancel_async(self) -> bool:
-        return await asyncio.to_thread(self.cancel)
+        return await _threads.call_async(self.cancel)
 
     def info(self) -> JobInfo:
         """Returns the job's state, attempts, error, times and worker. Raises JobNotFound or GatewayError."""
@@ -387,7 +389,10 @@ class Queue:
         return self.send_many([job])[0]
 
     async def send_async(self, data: Any, **options: Any) -> SentJob:
-        return await asyncio.to_thread(self.send, data, **options)
+        return await self._in_thread(lambda: self.send(data, **options))
+
+    async def _in_thread(self, function: Callable[[], T]) -> T:
+        return await _threads.in_thread(function, self._own_gateway.url)
 
     def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
         """Each item is a job's data, or a NewJob. After an error, some of them may be stored."""

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from . import _orm
+from . import _loop, _orm, _threads
 from ._errors import Error
 from ._job import RELEASE, Job, Outcome, Policy, current
 from ._keeper import RUNNING, Board
@@ -134,13 +134,10 @@ class Worker(LeaseHolder):
     def _call(self, job: Job) -> None:
         with job._span(job.queue):
             _orm.close_broken()
-            value = self._handler(job._begin())
-            if inspect.isawaitable(value):  # from a lambda that calls an async function
-                loop, rest = self._loop, job._await(value)
-                value = asyncio.run_coroutine_threadsafe(rest, loop).result() if loop else asyncio.run(rest)
-            job._keep(value)
+            job._keep(_loop.finish_handler(self._handler(job._begin()), job))  # a lambda may call an async function
 
     def _run_jobs(self) -> None:
+        _loop.this_thread.borrowed = self._loop
         while job := self._started.get():
             if not self._confirm_start(job):
                 self._finish(job, RELEASE)
@@ -157,7 +154,7 @@ class Worker(LeaseHolder):
 
     def _start_task(self, job: Job) -> None:
         async def run() -> None:
-            if job._message.get("confirm") and not await asyncio.to_thread(self._confirm_start, job):
+            if job._message.get("confirm") and not await _threads.call_async(self._confirm_start, job):
                 self._finish(job, RELEASE)
                 return
             current.set(job)

@@ -17,7 +17,7 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from datetime import datetime
 from typing import Any, TypeVar
 
-from . import _app, _outbox
+from . import _app, _loop, _outbox, _threads
 from ._batch import STARTER
 from ._django_api import HAS_METADATA, PACKAGE, SUCCESSFUL, backends, base, exceptions, normalize_json, signals
 from ._errors import GatewayError, JobNotFound, PermanentFailure, Snooze
@@ -31,6 +31,7 @@ db, transaction, timezone, caching, loading, conf, checks = (
     importlib.import_module(f"django.{name}")
     for name in ("db", "db.transaction", "utils.timezone", "core.cache", "utils.module_loading", "conf", "core.checks")
 )
+sync_to_async = importlib.import_module("asgiref.sync").sync_to_async
 Status = base.TaskResultStatus
 BaseTaskBackend: Any = backends.BaseTaskBackend
 
@@ -59,6 +60,13 @@ def has_job_ids(queue: Queue) -> bool:
                 return False
         upgraded_urls.add(queue._gateway.url)
     return True
+
+
+def with_orm(function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+    """Calls a function that may use the database. The library's own threads must not open connections."""
+    if call := _threads.this_thread.call:
+        return call.await_in_caller(sync_to_async(function)(*args, **kwargs))
+    return function(*args, **kwargs)
 
 
 def label(queue: str) -> str:
@@ -92,7 +100,7 @@ class TransactionalQueue(Queue):
     _app: "DjangoApp"
 
     async def send_async(self, data: Any, **options: Any) -> SentJob:
-        return await self._app._in_thread(lambda: self.send(data, **options), None)
+        return await self._app._in_thread(lambda: self.send(data, **options), None, self)
 
     def schedule(self, name: str, data: Any = None, **options: Any) -> None:
         self._app._after_commit(functools.partial(super().schedule, name, data, **options))
@@ -151,11 +159,11 @@ class DjangoApp(_app.App):
         else:
             function()
 
-    async def _in_thread(self, function: Callable[[], T], connection: object) -> T:
+    async def _in_thread(self, function: Callable[[], T], connection: object, queue: Queue) -> T:
         """A connection of Django, with its transaction, belongs to the thread in which the ORM's calls run."""
-        if not hasattr(connection, "on_commit") and (connection is False or not self._follows_transactions):
-            return await super()._in_thread(function, connection)
-        result: T = await importlib.import_module("asgiref.sync").sync_to_async(function)()
+        if not hasattr(connection, "on_commit") and (connection is not None or not self._follows_transactions):
+            return await super()._in_thread(function, connection, queue)
+        result: T = await sync_to_async(function)()
         return result
 
     def _known_queues(self) -> Container[str]:
@@ -214,6 +222,24 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             yield checks.Warning('The option outbox must be "all", True or False. It counts as True', id="drmq.W001")
         if self.app._outbox and db.connections[self._database].vendor not in ("postgresql", "sqlite"):
             yield checks.Error("The option outbox needs PostgreSQL or SQLite", id="drmq.E002")
+        if db.connections[self._database].vendor != "unknown":  # the project has a database
+            yield from self._check_transactions()
+
+    def _check_transactions(self) -> Any:
+        def warning(id: str, text: str, hint: str) -> Any:
+            return checks.Warning(text, hint=hint, obj=f"TASKS[{self.alias!r}]", id=f"drmq.{id}")
+
+        fix = 'Set the option "outbox": "all", add "drmq" to INSTALLED_APPS, and migrate. It needs PostgreSQL or SQLite'
+        if not self.app._outbox:
+            yield warning("W002", "A task is lost if DRMQ is unreachable when its transaction commits", fix)
+        if self.app.tasks and not self.app._follows_transactions:
+            yield warning("W003", "The tasks of drmq.django.app() run even if their transaction is rolled back", fix)
+        if not getattr(self, "enqueue_on_commit", True):
+            yield warning("W004", "Tasks run even if their transaction is rolled back", "Remove ENQUEUE_ON_COMMIT")
+        atomic = [alias for alias, one in conf.settings.DATABASES.items() if one.get("ATOMIC_REQUESTS")]
+        if atomic and self._database not in atomic:
+            text = f"Tasks follow the database {self._database!r}, and run even if a request on {atomic[0]!r} fails"
+            yield warning("W005", text, f'Set the option "database": "{atomic[0]}"')
 
     def _connect(self) -> Any:
         connection = db.connections.create_connection(self._database)
@@ -233,13 +259,27 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         }
         return _app.Task(self.app, task.func, task.module_path, task.queue_name, self.app._policy, options)
 
+    def _follows_commit(self, task: Any) -> bool:
+        return not hasattr(task, "enqueue_on_commit") or self._get_enqueue_on_commit_for_task(task)  # 0.9
+
+    async def aenqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
+        """Django's version would keep the thread of the ORM busy throughout an outage."""
+        is_atomic = sync_to_async(lambda: db.connections[self._database].in_atomic_block)
+        if self._follows_commit(task) and (self.app._outbox or await is_atomic()):
+            return await super().aenqueue(task, args, kwargs)
+        return await self.app.queue(task.queue_name)._in_thread(lambda: self.enqueue(task, args, kwargs))
+
+    async def aget_result(self, result_id: str) -> Any:
+        """Like `get_result`. It leaves the thread of the ORM free while it waits for the gateway."""
+        return await _threads.call_async(self.get_result, result_id)
+
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         self.validate_task(task)
         result = self._result(task, f"{label(task.queue_name)}-{uuid.uuid4().hex}", args, kwargs)
         pack, connection = self.app._codec.pack, db.connections[self._database]
         data = {"task": task.module_path, "args": pack(result.args), "kwargs": pack(result.kwargs)}
         encode(data)  # this fails before the commit
-        follows_commit = not hasattr(task, "enqueue_on_commit") or self._get_enqueue_on_commit_for_task(task)  # 0.9
+        follows_commit = self._follows_commit(task)
         is_deferred, uses_outbox = follows_commit and connection.in_atomic_block, follows_commit and self.app._outbox
         if uses_outbox:
             assign(result, enqueued_at=timezone.now())
@@ -258,7 +298,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                         task.module_path, result.id, error,
                     )
                 raise
-            signals.task_enqueued.send(type(self), task_result=result)
+            with_orm(signals.task_enqueued.send, type(self), task_result=result)
 
         if is_deferred:
             transaction.on_commit(finish, using=self._database)
@@ -279,7 +319,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                 assign(result, id=old_id)
             elif self._keep is not None:
                 seconds = (sender._options["delay"] or 0) + milliseconds("keep_result", self._keep) / 1000
-                caching.cache.set(f"drmq:{result.id}", old_id, seconds)
+                with_orm(caching.cache.set, f"drmq:{result.id}", old_id, seconds)
         assign(result, enqueued_at=now)
 
     def _run(self, task: Any, job: Job, args: list[Any], kwargs: dict[str, Any]) -> dict[str, Any] | None:
@@ -294,7 +334,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         try:
             given = [base.TaskContext(task_result=result), *args] if task.takes_context else args
             if inspect.iscoroutinefunction(task.func):  # so that a cancellation reaches it
-                value = importlib.import_module("asgiref.sync").async_to_sync(job._await)(task.acall(*given, **kwargs))
+                value = _loop.finish_handler(task.acall(*given, **kwargs), job)
             else:
                 value = task.call(*given, **kwargs)
             try:
@@ -325,7 +365,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         if self._keep is None:
             raise NotImplementedError("The option keep_result is None, so results are not stored")
         result_id = str(result_id)
-        if result := self._in_outbox(result_id):  # a row is deleted only after its job is stored
+        if result := with_orm(self._in_outbox, result_id):  # a row is deleted only after its job is stored
             return result
         queue, position, path, info = self._locate(result_id)
         try:
@@ -395,9 +435,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                 except (GatewayError, JobNotFound) as error:
                     if isinstance(error, GatewayError) and error.status not in (400, 501):
                         raise
-            old_id = caching.cache.get(f"drmq:{id}", "")
+            old_id = with_orm(caching.cache.get, f"drmq:{id}", "")
         if match := re.fullmatch(r"([^/]+)/([\w.]+)/([0-9]+:[0-9]+|[0-9a-f]{32})", old_id):
-            if position := match[3] if ":" in match[3] else caching.cache.get(f"drmq:{match[3]}"):
+            if position := match[3] if ":" in match[3] else with_orm(caching.cache.get, f"drmq:{match[3]}"):
                 return self.app.queue(match[1]), position, match[2], None
         raise exceptions.TaskResultDoesNotExist(id)
 
