@@ -27,5 +27,6 @@ compile() {
 @test "the Node forwarder on PostgreSQL" { compile && run_file test_outbox.py -k node_postgres; }
 @test "the Node forwarder behind PgBouncer" { compile && run_file test_outbox.py -k node_pgbouncer; }
 @test "both libraries together" { compile && run_file test_outbox.py -k 'not python_ and not node_'; }
+@test "the sessions and connections of SQLAlchemy" { run_file test_sqlalchemy.py; }
 @test "Django on SQLite and PostgreSQL" { run_file test_django.py; }
 @test "the example of a Django shop" { run_file test_example.py; }

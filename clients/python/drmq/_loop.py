@@ -57,6 +57,14 @@ async def awaited(value: Awaitable[Any]) -> Any:
     return await value
 
 
+async def outcome_of(value: Awaitable[Any]) -> tuple[Any, BaseException | None]:
+    """If a task ended with SystemExit, it would stop its loop."""
+    try:
+        return await value, None
+    except BaseException as error:
+        return None, error
+
+
 def share_while(value: Awaitable[None]) -> None:
     """Makes this thread's loop that of all threads, and runs it until `value` has ended."""
     own = own_loop()
@@ -72,7 +80,10 @@ def run(value: Awaitable[Any]) -> Any:
     loop = this_thread.borrowed or Process.loop
     if "django.db" not in sys.modules:
         if loop:
-            return asyncio.run_coroutine_threadsafe(awaited(value), loop).result()
+            result, error = asyncio.run_coroutine_threadsafe(outcome_of(value), loop).result()
+            if error is not None:
+                raise error
+            return result
         return own_loop().loop.run_until_complete(value)
     if not loop:
         own_loop().move_to_background()
@@ -140,11 +151,7 @@ class JobTask:
             value, before, done = step
             for name, new in changes(copy_context(), before).items():
                 name.set(new)
-            result, error = None, None
-            try:
-                result = await value
-            except BaseException as raised:
-                error = raised
+            result, error = await outcome_of(value)
             if not done.cancelled():
                 done.set_result((result, error, before, copy_context()))
 

@@ -218,12 +218,12 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         yield from super().check(**kwargs)
         if self.app._outbox and "drmq" not in conf.settings.INSTALLED_APPS:
             yield checks.Error('The option outbox needs "drmq" in INSTALLED_APPS, for its migration', id="drmq.E001")
+        elif db.connections[self._database].vendor != "unknown":  # the project has a database
+            yield from self._check_transactions()
         if isinstance(self.options.get("outbox"), str) and self.options["outbox"] not in ("", "all"):
             yield checks.Warning('The option outbox must be "all", True or False. It counts as True', id="drmq.W001")
         if self.app._outbox and db.connections[self._database].vendor not in ("postgresql", "sqlite"):
             yield checks.Error("The option outbox needs PostgreSQL or SQLite", id="drmq.E002")
-        if db.connections[self._database].vendor != "unknown":  # the project has a database
-            yield from self._check_transactions()
 
     def _check_transactions(self) -> Any:
         def warning(id: str, text: str, hint: str) -> Any:

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Django's contract, with the installed tasks API. tests/interop/django.bats repeats this for each version."""
+import asyncio
 import contextlib
 import importlib
 import io
@@ -7,13 +8,14 @@ import os
 import re
 import subprocess
 import sys
+import threading
 from datetime import timedelta
 from pathlib import Path
 
 import django.test.utils
 import drmq
 import pytest
-from asgiref.sync import async_to_sync
+from asgiref.sync import async_to_sync, sync_to_async
 from django.core.cache import cache
 from django.core.management import call_command
 from django.db import connections, transaction
@@ -195,6 +197,34 @@ def test_without_the_outbox_a_lost_task_is_an_error_and_is_logged(site, drmq_nod
 def test_a_missing_migration_is_found_at_the_start(site):
     with django.test.utils.override_settings(INSTALLED_APPS=[]):
         assert [error.id for error in site.api.task_backends["sqlite"].check()] == ["drmq.E001"]
+
+
+def test_the_checks_warn_of_tasks_that_can_be_lost_or_outlive_a_rollback(site, monkeypatch):
+    def ids(alias):
+        return [message.id for message in site.api.task_backends[alias].check() if not message.is_serious()]
+
+    assert [*map(ids, ["default", "sqlite", "postgres", "all_sqlite"])] == [["drmq.W002"], ["drmq.W003"], [], []]
+    monkeypatch.setattr(site.api.task_backends["postgres"], "enqueue_on_commit", False, raising=False)
+    monkeypatch.setitem(django.conf.settings.DATABASES["postgres"], "ATOMIC_REQUESTS", True)
+    assert (ids("postgres"), ids("all_sqlite")) == (["drmq.W004"], ["drmq.W005"])
+
+
+def test_async_calls_leave_the_thread_of_the_orm_free_during_an_outage(site, drmq_node, monkeypatch):
+    async def main():
+        result = await site.double.aenqueue(1)
+        for call in lambda: site.double.aenqueue(2), lambda: site.double.aget_result(result.id):
+            drmq_node.kill()
+            has_failed.clear()
+            waiting = asyncio.ensure_future(call())
+            assert await asyncio.to_thread(has_failed.wait, 120)
+            await sync_to_async(drmq_node.start)()
+            assert (await waiting).status == "READY"
+
+    has_failed = threading.Event()
+    monkeypatch.setattr(drmq._gateway, "backoff", lambda _: has_failed.set() or 0.05)
+    async_to_sync(main)()
+    with transaction.atomic():
+        assert async_to_sync(site.double.aenqueue)(3).enqueued_at is None  # it waits for the commit
 
 
 @pytest.mark.skipif(django.VERSION >= (6,), reason="the backport is not used")

@@ -544,10 +544,9 @@ def test_sqlalchemy_asyncio_and_workers_in_the_same_process(start, node, sql):
     engine = sqlalchemy.create_engine("postgresql+psycopg://", poolclass=sqlalchemy.NullPool)
     with sqlalchemy.orm.Session(engine) as session:
         eval(f"echo{recipe}")
+        echo.options(connection=session.connection().connection).send("rolled back")
         session.rollback()
         sent = [eval(f"echo{recipe}")]
-        with pytest.raises(TypeError, match="With SQLAlchemy"):
-            echo.options(connection=session).send(1)
         session.commit()
 
     async def send():

@@ -1,0 +1,117 @@
+# SPDX-License-Identifier: Apache-2.0
+import asyncio
+import importlib.util
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+from async_app import coroutine, plain
+
+import drmq
+from drmq import _gateway, _threads
+from drmq.testing import Capture, TemporaryNode
+from support import WAIT, lines, until, values
+
+WORKERS = {
+    "serial": ["-m", "drmq", "async_app", "--processes", "1"],
+    "concurrent": ["-m", "drmq", "async_app", "--processes", "1", "--concurrency", "2"],
+    "thread": ["-c", "from async_app import *; app.worker().run()"],
+    "run_async": ["-c", "from async_app import *; run = asyncio.new_event_loop().run_until_complete\n"
+                  "run(use_connection()); run(app.worker(concurrency=2).run_async())"],
+}
+
+
+@pytest.mark.parametrize("hooks", ["plain", "async"])
+@pytest.mark.parametrize("worker", WORKERS)
+def test_hooks_and_handlers_share_a_loop_and_a_context(
+    start: Any, monkeypatch: pytest.MonkeyPatch, worker: str, hooks: str
+) -> None:
+    def run_cases() -> None:
+        for task in coroutine, plain:
+            for action, error in ("fail", "ValueError"), ("reject", "KeyError"), ("exit", "SystemExit"):
+                with pytest.raises(drmq.JobFailed, match=error):
+                    task.send(action).result(WAIT)
+                assert lines("ended")[-1] == error
+                for _ in range(2):  # too many failures would pause the queue
+                    assert (job := task.send("work")).result(WAIT) == job.id
+                assert lines("ended")[-1] == "NoneType"
+        if hooks == "plain" or worker not in ("serial", "concurrent"):
+            return  # a cancellation takes seconds to arrive
+        job = coroutine.send("hang")
+        until(lambda: job.id in lines("hanging"))
+        job.cancel()
+        until(lambda: lines("ended")[-1] == "CancelledError")
+
+    monkeypatch.setenv("HOOKS", hooks)
+    start(*WORKERS[worker])
+    run_cases()
+    if importlib.util.find_spec("django"):
+        plain.send("import Django").result(WAIT)
+        run_cases()
+
+
+def test_every_kind_of_send_awaits_its_hook(drmq_capture: Capture) -> None:
+    app, tasks = drmq.App(), []
+    task: Any = app.task(lambda _: None)
+
+    @app.before_send
+    async def hook(name: str, headers: dict[str, str]) -> None:
+        headers["user"] = await asyncio.sleep(0, "ada")
+        tasks.append(asyncio.current_task())
+
+    async def main() -> None:
+        await task.send_async(1)
+        await task.send_many_async([2])
+        await task.batch_async([3])
+        assert tasks == [asyncio.current_task()] * 3
+        task.send(4)
+
+    asyncio.run(main())
+    task.send(5)
+    assert [job.options["headers"]["user"] for job in drmq_capture.jobs] == ["ada"] * 5
+
+
+@pytest.fixture
+def failing(monkeypatch: pytest.MonkeyPatch) -> list[threading.Thread]:
+    """The threads whose request has failed. They pause until their timeout."""
+    def backoff(_: int) -> float:
+        if threading.current_thread() is threading.main_thread():
+            return 0.01
+        threads.append(threading.current_thread())
+        return 3600
+
+    threads: list[threading.Thread] = []
+    monkeypatch.setattr(_gateway, "backoff", backoff)
+    return threads
+
+
+def test_an_outage_leaves_the_pool_free_and_cancelled_calls_end(drmq_node: TemporaryNode, failing: list[Any]) -> None:
+    app = drmq.App(timeout=2 * WAIT)
+    task, queue = app.task(lambda: None), app.queue("tasks")
+    job = queue.send("before")
+    drmq_node.kill()
+
+    async def main() -> None:
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        calls: list[Any] = [job.cancel_async(), drmq.call_async(job.status), job.result_async(), queue.send_async(0)]
+        waiting = asyncio.gather(*calls, *(task.send_async() for _ in range(100)), return_exceptions=True)
+        await asyncio.wait_for(asyncio.to_thread(until, lambda: len(failing) == _threads.THREADS + 2), WAIT)
+        waiting.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await waiting
+        drmq_node.start()
+        await asyncio.wait_for(queue.send_async("after"), WAIT)
+
+    asyncio.run(main())
+    assert values("tasks") == ["before", "after"]
+
+
+def test_the_wait_for_a_thread_counts_towards_the_timeout(drmq_node: TemporaryNode) -> None:
+    queue = drmq.Queue("tasks", timeout="2s")  # if each call had its own two seconds, they would take longer than WAIT
+    drmq_node.kill()
+
+    async def main() -> Any:
+        return await asyncio.wait_for(asyncio.gather(*map(queue.send_async, range(1600)), return_exceptions=True), WAIT)
+
+    assert {type(error) for error in asyncio.run(main())} == {drmq.GatewayError}
