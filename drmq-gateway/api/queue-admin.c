@@ -343,6 +343,67 @@ static int redrive(struct http_request *q, drmq_client *c) {
                                          (json_int_t) t.n_left));
 }
 
+/* ---- Watch ---- */
+
+/* Returns 1 if the dead-letter topic was missing. */
+static int create_letter_topic(drmq_client *c, const char *name, const char *source) {
+        const struct drmq_topic_info *info;
+        int r, result;
+
+        r = drmq_topic_describe(c, name, &info);
+        if (r != -ENOENT)
+                return MIN(r, 0);
+        r = drmq_topic_describe(c, source, &info);
+        if (r >= 0)
+                r = drmq_topics_create_configured(c,
+                                                  &name,
+                                                  1,
+                                                  (uint32_t) info->n_partitions,
+                                                  /* if_missing= */ true,
+                                                  source,
+                                                  /* settings= */ NULL,
+                                                  0,
+                                                  &result);
+        return r < 0 ? r : 1;
+}
+
+static int join_once(drmq_client *c, const char *group, const char *topic, enum drmq_from from) {
+        drmq_member *m = NULL;
+        int r;
+
+        r = group_has_consumed(c, group, topic);
+        if (r != 0)
+                return r;
+        r = drmq_member_new(c, group, &m);
+        if (r >= 0)
+                r = drmq_member_subscribe(m, topic, from, 0);
+        drmq_member_free(m);
+        return r;
+}
+
+/* Stores where a group starts to read its own dead letters. The topic must exist for that. If the first letter created it
+ * after the last worker had died, the next worker could not tell that letter from an old one. */
+static int watch_letters(struct http_request *q, drmq_client *c) {
+        char name[DEAD_LETTER_NAME_SIZE];
+        bool with_existing = false;
+        int r;
+
+        if (http_query_allow(q, "") < 0 || http_json(q, "existing") < 0 ||
+            http_json_bool(q, "existing", &with_existing) < 0)
+                return -EINVAL;
+        if (!topic_name_is_valid(dead_letter_name(q->group, q->topic, name)))
+                return http_fail(q, 400, DEAD_LETTER_NAME_ERROR ".", name, TOPIC_NAME_MAX);
+        r = create_letter_topic(c, name, q->topic);
+        if (r >= 0)
+                r = join_once(c,
+                              q->group,
+                              name,
+                              r > 0 || with_existing ? DRMQ_FROM_BEGINNING : DRMQ_FROM_END);
+        if (r < 0 && r != -ENOENT)
+                return r;
+        return http_reply_json(q, 200, json_pack("{ss?}", "topic", r < 0 ? NULL : name));
+}
+
 /* ---- Pause and resume ---- */
 
 static int set_paused(struct http_request *q, drmq_client *c, bool on) {
@@ -378,7 +439,7 @@ static int resume_group(struct http_request *q, drmq_client *c) {
 static int
 is_dead(struct http_request *q, drmq_client *c, uint64_t offset, struct dead_match *ret) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
-        const int r = find_letters(q, c, &t);
+        const int r = streq(q->group, REDRIVE_GROUP) ? 0 : find_letters(q, c, &t);
 
         return r <= 0 ? r
                       : dead_letters_search(c, &t, q->partition, offset, SEARCH_LETTERS_MAX, ret);
@@ -460,6 +521,9 @@ static const struct route routes[] = {
         { "GET", "/admin/dead-letters", .work = summarize_letters },
         { "GET", "/consumer-groups/{group}/topics/{topic}/dead-letters", .work = list_letters },
         { "POST", "/consumer-groups/{group}/topics/{topic}/dead-letters/redrive", .work = redrive },
+        { "POST",
+          "/consumer-groups/{group}/topics/{topic}/dead-letters/watch",
+          .work = watch_letters },
         { "POST", "/consumer-groups/{group}/topics/{topic}/pause", .work = pause_group },
         { "POST", "/consumer-groups/{group}/topics/{topic}/resume", .work = resume_group },
         { "GET",

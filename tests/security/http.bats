@@ -118,6 +118,7 @@ POST /schedules/{schedule}/resume 404 204
 POST /schedules/{schedule}/run 404 200
 DELETE /schedules/{schedule} 404 204
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/redrive 403 200
+POST /consumer-groups/{group}/topics/{topic}/dead-letters/watch 403 200
 POST /consumer-groups/{group}/topics/{topic}/batches/parts 403 200 {"jobs":[{"value":"a"}]}
 POST /consumer-groups/{group}/topics/{topic}/batches 403 200 {"jobs":[{"value":"a"}]}
 GET /topics/{topic}/batches 403 200

@@ -5,6 +5,7 @@ import { inspect } from "node:util";
 import { STARTER, SUMMARY_HEADER, runStarter } from "./batch.js";
 import { Client, type QueueOptions, type SendOptions, capturing } from "./client.js";
 import { type Class, Codec } from "./codec.js";
+import { type DeadCallback, OnDead } from "./dead.js";
 import { DrmqError, PermanentFailure } from "./errors.js";
 import { Forwarder } from "./forwarder.js";
 import { type Job, type Outcome, type Policy, type RetryOptions, type RunningJob, UnknownTask, policyOf } from "./job.js";
@@ -45,6 +46,8 @@ export interface DeclareOptions extends Pick<SendOptions, "priority" | "keepResu
 /** By default a task has 35 attempts, a back-off from 2 s to 1 h, and a time limit of 30 minutes. */
 export interface TaskOptions extends DeclareOptions, RetryOptions {
   attempts?: number;
+  /** This task gets a DeadJob at least once for each job that becomes a dead letter, also after a timeout or a crash. */
+  onDead?: DeadCallback;
   /** After this time, which must be shorter than `timeout`, the job's signal is aborted with SoftTimeout. */
   softTimeout?: Duration | null;
 }
@@ -76,6 +79,7 @@ export class App {
   readonly #idsPerTask: boolean;
   readonly #outbox?: OutboxPool;
   readonly #codec = new Codec();
+  readonly #onDead = new OnDead(this.#codec);
   readonly #tasks = new Map<string, { queue: string; handler: TaskHandler; policy: Policy }>();
   readonly #queues = new Set<string>(); // also of the declared tasks
   readonly #limits = new Map<string, Limits>();
@@ -95,11 +99,12 @@ export class App {
   task<Args extends unknown[], Result>(name: string, options: TaskOptions, handler: (...args: Args) => Result): Task<Args, Stored<Awaited<Result>>>;
   task(name: string, ...rest: [TaskHandler] | [TaskOptions, TaskHandler]): Task<never[], unknown> {
     const [options, handler] = rest.length === 1 ? [{}, rest[0]] : rest;
-    const { attempts = ATTEMPTS, backoff = BACKOFF, delays, timeout = "30min", softTimeout, ...sending }: TaskOptions = options;
+    const { attempts = ATTEMPTS, backoff = BACKOFF, delays, timeout = "30min", softTimeout, onDead, ...sending }: TaskOptions = options;
     const task = this.declare(name, sending);
     if (typeof handler !== "function") throw new TypeError("The handler must be a function");
     if (!Number.isInteger(attempts) || attempts < 1 || attempts >= 2 ** 32) throw new RangeError("attempts must be a whole number from 1");
     if (this.#tasks.has(name)) throw new DrmqError(`The App already has a task "${name}"`);
+    if (onDead !== undefined) this.#onDead.set(name, onDead);
     this.#tasks.set(name, { queue: task.queue, handler, policy: { ...policyOf({ backoff, delays, timeout }, softTimeout), attempts } });
     return task;
   }
@@ -110,6 +115,11 @@ export class App {
     this.#client.message({ ...options, data: null }); // so that a wrong option fails now
     this.#queues.add(queue);
     return new Task({ client: this.#client, outbox: this.#outbox, codec: this.#codec, hooks: this.#beforeSend, running: currentJob as () => RunningJob, idsPerTask: this.#idsPerTask, call: this.#call }, name, queue, options);
+  }
+
+  /** Names the default for the option `onDead`. It does not apply to the callbacks themselves. */
+  onDead(callback: DeadCallback): void {
+    this.#onDead.set(undefined, callback);
   }
 
   /** Limits one of the App's queues. Call it before the worker starts. */
@@ -157,10 +167,11 @@ export class App {
     const fewest = (queue: string) => Math.min(...[...this.#tasks.values()].filter((task) => task.queue === queue).map((task) => task.policy.attempts ?? ATTEMPTS));
     for (const name of this.#limits.keys()) if (!attempts.has(name)) process.emitWarning(`This worker ignores the limits of queue ${name}, because no task uses that queue`);
     for (const name of attempts.keys()) this.#client.served.add(name);
+    const callbacks = this.#onDead.callbacks([...this.#tasks.keys(), STARTER]);
     const manifest: Manifest = {
       address: this.#client.connection.address,
       hasOutbox: !!this.#outbox,
-      sources: [...attempts].map(([name, attempts]) => ({ name, path: this.#client.queuePath(name), attempts, taskAttempts: fewest(name), limits: this.#limits.get(name) ?? {} })),
+      sources: [...attempts].map(([name, attempts]) => ({ name, path: this.#client.queuePath(name), attempts, taskAttempts: fewest(name), callbacks, limits: this.#limits.get(name) ?? {} })),
       tasks: [...this.#tasks].map(([name, { policy }]) => [name, { ...policy, delays: undefined }]),
     };
     return { client: this.#client, outbox: this.#outbox, manifest, perform: (job) => runningJobs.run(job, () => this.#perform(job)) };

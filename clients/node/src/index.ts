@@ -5,6 +5,8 @@ export { App, currentJob } from "./app.js";
 export type { AppOptions, DeclareOptions, TaskJob, TaskOptions } from "./app.js";
 export type { BatchResult, BatchSummary, SentBatch } from "./batch.js";
 export type { NewJob, QueueOptions, ScheduleOptions, SendOptions } from "./client.js";
+export { DeadJob } from "./dead.js";
+export type { DeadCallback } from "./dead.js";
 export { DrmqError, GatewayError, Interrupted, JobExpired, JobFailed, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry, Snooze, SoftTimeout } from "./errors.js";
 export type { Job, Progress, RetryOptions } from "./job.js";
 export type { Connection, OutboxPool } from "./outbox.js";

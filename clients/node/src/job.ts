@@ -14,7 +14,7 @@ export const RESULT_BYTES_MAX = 200_000;
 const PROGRESS_BYTES_MAX = 1024;
 const TIMER_MS_MAX = 24 * 86_400_000; // setTimeout fires at once from 2 ** 31
 const PROGRESS_MS = 100;
-const DECLINE_MS_MAX = 60_000;
+export const DECLINE_MS_MAX = 60_000;
 // Few steps, so that failed jobs can still share a request.
 const JITTER = [0.9, 0.95, 1, 1.05, 1.1];
 

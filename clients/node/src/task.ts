@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { type BatchSummary, STARTER, type SentBatch, outboxBatch, postBatch, prepareBatch, sentBatch } from "./batch.js";
 import { type Client, type NewJob, type NewMessage, type ScheduleOptions, type SendOptions, capturing } from "./client.js";
 import type { Codec } from "./codec.js";
+import { TEMPLATE, type Template } from "./dead.js";
 import { GatewayError } from "./errors.js";
 import type { RunningJob } from "./job.js";
 import { type Connection, type OutboxPool, hasRow, insertRows } from "./outbox.js";
@@ -152,6 +153,14 @@ export class Task<Args extends unknown[], Result> {
 
   unschedule(name: string): Promise<void> {
     return this.#owner.client.unschedule(this.queue, name);
+  }
+
+  /** @internal */
+  [TEMPLATE](): Template {
+    const { connection, ...options } = this.#options;
+    if (connection !== undefined) throw new TypeError(NO_CONNECTION);
+    if (options.id !== undefined) throw new TypeError("An onDead callback cannot have an id, because it is sent for many jobs");
+    return { ...this.#owner.client.message({ ...options, data: this.#data([null]) }, {}), topic: this.queue };
   }
 
   readonly #decode = (json: unknown) => this.#owner.codec.decode(json);

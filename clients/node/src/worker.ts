@@ -6,11 +6,13 @@
 // other job an attempt if it ends this worker too.
 import { hostname } from "node:os";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import type { Template } from "./dead.js";
 import { GatewayError, Interrupted, Retry, explained, isRetriable } from "./errors.js";
 import { type Address, Gateway, backoff } from "./gateway.js";
 import { type Message, type Outcome, type Policy, RELEASE, RESULT_BYTES_MAX, failure } from "./job.js";
 import { keeperInThread } from "./lease-thread.js";
 import { CONNECTING, type Keeper, type KeeperEvent, LEASES_MAX, LeaseKeeper, type Received } from "./leases.js";
+import { LetterReader } from "./letters.js";
 import { Pace } from "./pace.js";
 import { watchPrograms } from "./programs.js";
 import { endOf, nameOf, runsField } from "./runs.js";
@@ -42,7 +44,7 @@ const SPARE_ATTEMPTS = 3;
 const draining = new Set<Worker>();
 
 /** `taskAttempts` is the fewest attempts that any task of the queue has. A plain queue lacks it. */
-export type Source = { name: string; path: string; attempts?: number; taskAttempts?: number; limits: Limits };
+export type Source = { name: string; path: string; attempts?: number; taskAttempts?: number; limits: Limits; callbacks?: [task: string, onDead: Template | null][] };
 
 export interface Runner {
   /** The number of jobs that it can run at once now. */
@@ -188,7 +190,7 @@ export class Worker {
     this.#checkSettings().catch(() => {}); // it ends when the worker stops
     const timer = setInterval(() => this.#sweep(), SWEEP_MS);
     const reporter = this.#report(keeper).catch(this.abort);
-    await Promise.all(this.sources.map((source) => this.#receive(keeper, source).catch(this.abort)));
+    await Promise.all(this.sources.map((source) => this.#serve(keeper, source).catch(this.abort)));
     this.#isReceiving = false;
     this.#hasOutcomes.notify();
     await reporter;
@@ -436,6 +438,13 @@ export class Worker {
 
   async #startBeside(requests: Promise<void>[], request: Promise<void>): Promise<void> {
     if (requests.push(request.catch(this.abort)) === REQUESTS_MAX) await requests.shift();
+  }
+
+  async #serve(keeper: Keeper, source: Source): Promise<void> {
+    if (!source.callbacks) return this.#receive(keeper, source);
+    const reader = new LetterReader(this.address, source, { ...this.options, signal: this.#stopper.signal, warn: (text) => this.#warn(text) });
+    await reader.begin(() => (this.outage = undefined));
+    await Promise.all([reader.run().catch(this.abort), this.#receive(keeper, source)]);
   }
 
   async #receive(keeper: Keeper, source: Source): Promise<void> {

@@ -3,6 +3,7 @@
 
 from ._app import App, SentTask, Task
 from ._batch import Batch
+from ._dead import DeadJob
 from ._errors import (
     Error,
     GatewayError,
@@ -22,7 +23,7 @@ from ._threads import call_async
 from ._worker import Worker
 
 __all__ = [
-    "App", "Batch", "Error", "GatewayError", "Job", "JobExpired", "JobFailed", "JobInfo", "JobNotFound", "JobStatus",
-    "NewJob", "NoResult", "PermanentFailure", "Queue", "ResultTimeout", "Retry", "SentJob", "SentTask", "Snooze",
-    "SoftTimeout", "Task", "Worker", "call_async", "current_job",
+    "App", "Batch", "DeadJob", "Error", "GatewayError", "Job", "JobExpired", "JobFailed", "JobInfo", "JobNotFound",
+    "JobStatus", "NewJob", "NoResult", "PermanentFailure", "Queue", "ResultTimeout", "Retry", "SentJob", "SentTask",
+    "Snooze", "SoftTimeout", "Task", "Worker", "call_async", "current_job",
 ]

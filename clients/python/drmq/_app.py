@@ -16,8 +16,9 @@ from pathlib import Path
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
 from . import _batch, _loop, _orm, _outbox, _sqlalchemy, _threads, _trace
-from ._batch import STARTER, SUMMARY_HEADER, Batch, OutboxBatch
+from ._batch import STARTER, Batch, OutboxBatch
 from ._codec import Codec
+from ._dead import DeadJob, OnDead
 from ._errors import Error, GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry, Snooze
 from ._forwarder import Forwarder
 from ._job import Backoff, Job, Policy, UnknownTask, current, current_job
@@ -28,7 +29,7 @@ from ._outbox_table import connector
 from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
 from ._signature import signature_of, suits_decorator
 from ._soft_timeout import limited
-from ._values import KEEP_MS_MAX, Duration, Id, Limits, Rate, as_text, encode, limits_of, milliseconds
+from ._values import KEEP_MS_MAX, SUMMARY_HEADER, Duration, Id, Limits, Rate, as_text, encode, limits_of, milliseconds
 from ._worker import Worker
 
 # The 34 delays between these attempts add up to 24 hours.
@@ -45,6 +46,7 @@ BeforeJob = TypeVar("BeforeJob", bound=Callable[[Job], object])
 AfterJob = TypeVar("AfterJob", bound=Callable[[Job, BaseException | None], object])
 BeforeSend = TypeVar("BeforeSend", bound=Callable[[str, dict[str, str]], object])
 Callback = Callable[[Batch[R]], object]
+DeadCallback = TypeVar("DeadCallback", bound=Callable[[DeadJob], object])
 
 
 @dataclass(frozen=True)
@@ -471,6 +473,7 @@ class App:
         self._queues: dict[str, Queue] = {}
         self._limits: dict[str, Limits] = {}
         self._codec = Codec(convert_dicts)
+        self._on_dead = OnDead(self)
         self._policy = Policy.parse(ATTEMPTS, BACKOFF, TIMEOUT, None)  # for a job whose task is unknown
         self._before_job: list[Callable[[Job], object]] = []
         self._after_job: list[Callable[[Job, BaseException | None], object]] = [lambda *_: _orm.close_old()]
@@ -487,6 +490,7 @@ class App:
         attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
         delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
         priority: int = 0, expires: Duration | None = None, soft_timeout: Duration | None = None,
+        on_dead: Callable[[DeadJob], object] | None = None,
     ) -> Decorator: ...
 
     def task(
@@ -494,6 +498,7 @@ class App:
         timeout: Duration | None = TIMEOUT, attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
         delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
         priority: int = 0, expires: Duration | None = None, soft_timeout: Duration | None = None,
+        on_dead: Callable[[DeadJob], object] | None = None,
     ) -> Any:
         """A decorator that makes a plain or an async function a task."""
         policy = Policy.parse(attempts, backoff, timeout, delays, soft_timeout)
@@ -504,10 +509,20 @@ class App:
             task: Task[..., Any] = Task(self, function, name or name_of(function), queue, policy, options)
             if (other := self.tasks.get(task.name)) and name_of(other.function) != name_of(function):
                 raise ValueError(f"The task name {task.name!r} is already used by {name_of(other.function)}")
+            if on_dead is not None:
+                self._on_dead.set(task.name, on_dead)
             self.tasks[task.name] = task
             return task
 
         return register if function is None else register(function)
+
+    def on_dead(self, callback: DeadCallback) -> DeadCallback:
+        """Names the task that gets a `DeadJob` when a job becomes a dead letter, unless its task has its own `on_dead`.
+
+        It does not apply to the callbacks themselves. As a decorator, it goes above `@app.task`.
+        """
+        self._on_dead.set(None, callback)
+        return callback
 
     def register_type(self, name: str, cls: type[T], encode: Callable[[T], object], decode: Callable[[Any], T]) -> None:
         """Allows a class in arguments and results. Senders and workers must register it under the same name."""
@@ -565,7 +580,7 @@ class App:
         for name in served:
             self.queue(name)._serve()
         fewest = min(task._policy.attempts or ATTEMPTS for task in self.tasks.values() if task.queue in served)
-        return Source(queue._gateway, queue.group, served, self._limits_for(served), fewest)
+        return Source(queue._gateway, queue.group, served, self._limits_for(served), fewest, self._on_dead.callbacks())
 
     def _limits_for(self, served: Container[str]) -> dict[str, Limits]:
         for name, limits in self._limits.items():

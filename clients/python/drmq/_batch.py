@@ -18,7 +18,6 @@ from ._queue import BATCH_JOBS, Queue, SentJob, batches, deadline_of, value_of
 from ._threads import pause
 from ._values import Duration, encode
 
-SUMMARY_HEADER = "drmq-batch-summary"
 STARTER = "drmq.batch"  # the task that every worker has, with which a batch passes through the outbox
 STARTER_KEY = "drmq-outbox:"  # all users share the idempotency keys with this prefix
 

@@ -24,6 +24,7 @@ from ._gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
 from ._health import CONNECTING
 from ._job import RELEASE, Job, Outcome, Policy, TaskJob
 from ._keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
+from ._letters import Callbacks, LetterReader
 from ._log import log
 from ._pace import Pace
 from ._runs import runs_field
@@ -62,6 +63,7 @@ class Source(NamedTuple):
     attempts: dict[str, int | None]
     limits: dict[str, Limits]
     task_attempts: int | None = None  # the fewest that any of their tasks has; None: the jobs are not tasks
+    callbacks: Callbacks | None = None  # for on_dead
 
 
 class Workers:
@@ -224,7 +226,8 @@ class LeaseHolder:
         self._keeper = Keeper(gateway, self._board, self._lease_ms, stall_seconds)
         self._is_receiving = True
         self._board.cells[HEARTBEAT] = now_ms()
-        receivers = [self._spawn(self._receive, polls, queue) for queue in self._source.attempts]
+        receive = self._receive_with_letters if self._source.callbacks else self._receive
+        receivers = [self._spawn(receive, polls, queue) for queue in self._source.attempts]
         reporter = self._spawn(self._report)
         self._spawn(self._keep_leases)
         self._spawn(self._check_settings)
@@ -343,15 +346,24 @@ class LeaseHolder:
                 if not self._has_room.wait_for(lambda: self._room() == 0, 0.25):
                     self._passed_over = None
 
+    def _receive_with_letters(self, polls: Gateway, queue: str) -> None:
+        source = self._source
+        assert source.callbacks
+        reader = LetterReader(source.gateway, source.group, queue, source.callbacks, self._stopping, self._warn)
+        reader.begin(lambda: setattr(self, "_outage", None))
+        thread = self._spawn(reader.run, polls, self._identity())
+        self._receive(polls, queue)
+        thread.join()
+
+    def _identity(self) -> dict[str, Any]:
+        return {"lease_ms": self._lease_ms, "consumer_id": f"{socket.gethostname()[:64]}:{os.getpid()}"}
+
     def _receive(self, polls: Gateway, queue: str) -> None:
         failures, most, has_backlog, path = 0, LEASES_MAX, False, f"{self._path(queue)}/receive"
         notices: dict[str, str | None] = {}
         further: deque[threading.Thread] = deque()
         limits, kind = self._source.limits.get(queue, {}), TaskJob if self._source.task_attempts else Job
-        request = {
-            "lease_ms": self._lease_ms, "max_attempts": self._source.attempts[queue], "wait_for_topic": True,
-            "consumer_id": f"{socket.gethostname()[:64]}:{os.getpid()}", **limits,
-        }
+        request = self._identity() | {"max_attempts": self._source.attempts[queue], "wait_for_topic": True, **limits}
 
         def receive_once(count: int, wait_ms: float) -> None:
             nonlocal failures, most, has_backlog

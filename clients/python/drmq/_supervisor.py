@@ -188,13 +188,14 @@ class Supervisor(LeaseHolder):
                 return f"the import took longer than {LOAD_SECONDS:g} s"
         if message[0] == "error":
             return str(message[1])
-        _, gateway, *source, task_attempts, policies, self._default_policy, self._has_outbox = message
+        _, gateway, *source, task_attempts, callbacks, policies, self._default_policy, self._has_outbox = message
         with self._lock:
             if task_attempts == 1:  # an older cluster would fail the jobs fetched ahead if this process died
                 self._prefetch = 0
             self._policies = self._policies | policies
             if not self._is_loaded:
-                self._source, self._is_loaded = Source._make([Gateway(*gateway), *source, task_attempts]), True
+                self._source = Source._make([Gateway(*gateway), *source, task_attempts, callbacks])
+                self._is_loaded = True
         return None
 
     def _take(self, child: Child) -> deque[Job]:

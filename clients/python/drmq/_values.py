@@ -17,6 +17,7 @@ BATCH_HEADER = "drmq-batch"
 UNSTORED = "drmq.unstored"  # the $type that takes the place of a result; its value is the reason
 GROUP_HEADER = "drmq-result-group"
 KEEP_HEADER = "drmq-keep-result-ms"
+SUMMARY_HEADER = "drmq-batch-summary"
 PARENT_HEADER = "x-drmq-parent"  # the libraries of 0.7 cannot pass on a header that starts with drmq-
 SCHEDULE_HEADER = "drmq-schedule"
 TASK_HEADER = "drmq-task"

@@ -37,7 +37,7 @@ BaseTaskBackend: Any = backends.BaseTaskBackend
 
 APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts", "ids_per_task"}
 OPTIONS = APP_OPTIONS | {"attempts", "backoff", "delays", "timeout", "keep_result", "database"}
-OPTIONS |= {"limits", "outbox", "send_timeout", "soft_timeout"}
+OPTIONS |= {"limits", "on_dead", "outbox", "send_timeout", "soft_timeout"}
 ID_HEADER, ENQUEUED_HEADER = "django-task-id", "django-enqueued-at"
 ARGUMENT_BYTES_MAX = 20_000  # larger arguments are not copied into the result
 SEND_TIMEOUT = "5s"  # a view waits for this long
@@ -170,6 +170,10 @@ class DjangoApp(_app.App):
         return {*self._backend.queues, *(task.queue for task in self.tasks.values())}
 
     def _source(self, queues: Sequence[str]) -> Source:
+        paths = self._backend.options.get("on_dead") or {}
+        for name, path in (paths if isinstance(paths, dict) else {"*": paths}).items():
+            callback = loading.import_string(path)
+            self._on_dead.set(None if name == "*" else self._find(name).name, callback)
         if not (names := list(queues) or sorted(self._backend.queues)):
             raise ValueError("QUEUES is empty in the setting TASKS, so name the queues with --queues")
         used = {*names, *(task.queue for task in self.tasks.values())}
@@ -179,7 +183,8 @@ class DjangoApp(_app.App):
         for name in names:
             self.queue(name)._serve()
         queue, most = self.queue(names[0]), max(_app.ATTEMPTS, *attempts)
-        return Source(queue._gateway, queue.group, dict.fromkeys(names, most), self._limits_for(names), min(attempts))
+        limits, callbacks = self._limits_for(names), self._on_dead.callbacks(loads_tasks=True)
+        return Source(queue._gateway, queue.group, dict.fromkeys(names, most), limits, min(attempts), callbacks)
 
     def _find(self, name: str) -> _app.Task[..., Any]:
         if name not in self.tasks and name != STARTER:

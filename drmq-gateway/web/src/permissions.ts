@@ -21,7 +21,7 @@ function matches(pattern: string, name: string): boolean {
 }
 
 /** Splits dlq.GROUP.TOPIC, or dlq..N.GROUP.TOPIC for a group with N dots. */
-function splitDeadLetters(name: string) {
+export function splitDeadLetters(name: string) {
   const [, dots = "0", rest = ""] = /^dlq\.(?:\.(\d+)\.)?(.+)$/.exec(name) ?? [];
   const parts = rest.split(".");
   const n = Number(dots) + 1;

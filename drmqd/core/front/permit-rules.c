@@ -261,6 +261,17 @@ static bool is_automatic_queue(const struct check *k, const Drmq__Proto__NewTopi
                !t->with[0] && t->n_node_id == 0;
 }
 
+/* Whether the request is for the topic that the client would also get by rejecting a job. */
+static bool is_own_dead_letter_topic(const struct check *k, const Drmq__Proto__NewTopic *t) {
+        const struct topic *with = state_topic(metadata(k), t->with);
+        char group[TOPIC_NAME_MAX + 1];
+
+        return with && streq(dead_letter_split(t->name, group) ?: "", with->name) &&
+               t->partitions == with->n_partitions && t->n_setting == 0 &&
+               grants_rights(&k->grants, RESOURCE_TOPIC, with->name) &
+                       grants_rights(&k->grants, RESOURCE_GROUP, group) & RIGHT_READ;
+}
+
 /* A redrive policy makes the broker copy messages of @topic to another one. */
 static void need_redrive(struct check *k,
                          const char *topic,
@@ -307,7 +318,7 @@ void check_topic_create(struct check *k, const void *message) {
 
                 if (t->mirror)
                         need(k, RIGHT_MANAGE, RESOURCE_TOPIC, t->name);
-                else if (!has_cluster_right(k, RIGHT_CREATE) &&
+                else if (!has_cluster_right(k, RIGHT_CREATE) && !is_own_dead_letter_topic(k, t) &&
                          (!(is_automatic(k, t) || is_automatic_queue(k, t)) ||
                           !(grants_rights(&k->grants, RESOURCE_TOPIC, t->name) & automatic)))
                         need(k, RIGHT_CREATE, RESOURCE_TOPIC, t->name);

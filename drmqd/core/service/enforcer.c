@@ -164,7 +164,7 @@ static int schedule(struct enforcer *e, const struct partition *p, int64_t now_m
         struct candidate *c = n ? CONTAINER_OF(n, struct candidate, by_id) : NULL;
         const struct topic_partition *tp = state_topic_partition(metadata_of(e), p->id);
         const uint64_t age_ms = retention_ms(e, p);
-        const bool is_due = trim_is_due(e->shard->state, p);
+        const bool is_due = trim_is_due(metadata_of(e), e->shard->state, p);
         int64_t due_ms, oldest_ms;
 
         if (p->first_offset == p->next_offset || p->id == PARTITION_OUTCOMES ||

@@ -8,6 +8,7 @@
 #include "drmqd/core/service/groups/declared.h"
 #include "drmqd/core/service/readers.h"
 #include "drmqd/core/service/topic-policy.h"
+#include "state/groups/dead-letter.h"
 
 /* Messages outlive their retention by at most 1% of it, within these bounds. */
 #define SEARCH_MS_MIN INT64_C(1000)
@@ -337,6 +338,19 @@ static bool deletes_acked(const struct state *state, const struct partition *p) 
         return false;
 }
 
+/* A group that reads its own dead letters only reports them, so its acknowledgements must not delete them. Once
+ * REDRIVE_GROUP exists, that group keeps the letters that are left. */
+static bool keeps_watched_letters(const struct state *metadata,
+                                  const struct state *state,
+                                  const struct partition *p) {
+        const struct topic_partition *tp = state_topic_partition(metadata, p->id);
+        const struct groups *gs = &state->groups;
+        char group[TOPIC_NAME_MAX + 1];
+
+        return tp && dead_letter_split(tp->topic->name, group) && groups_find(gs, p->id, group) &&
+               !groups_find(gs, p->id, REDRIVE_GROUP);
+}
+
 /* Whether logging the range would delete something. */
 static bool range_is_useful(const struct partition *p, enum policy_op op, struct offset_range r) {
         const struct offset_range *dead;
@@ -387,7 +401,8 @@ static enum phase phase_acked(struct trim *t,
         uint64_t offset = task->notes->scan_offset;
         size_t n;
 
-        if (!deletes_acked(t->shard->state, p))
+        if (!deletes_acked(t->shard->state, p) ||
+            keeps_watched_letters(broker_metadata_state(t->broker), t->shard->state, p))
                 return PHASE_DONE;
         if (policy_reset_offsets(t->broker, t->shard, p->id) != 0) {
                 retry_later(task);
@@ -432,11 +447,14 @@ static enum phase phase_acked(struct trim *t,
 
 /* ---- Interface ---- */
 
-bool trim_is_due(const struct state *state, const struct partition *p) {
+bool trim_is_due(const struct state *metadata,
+                 const struct state *state,
+                 const struct partition *p) {
         struct offset_range r;
 
         return excess_bytes(p) > 0 ||
-               (deletes_acked(state, p) && partition_next_acked(state, p, p->first_offset, &r));
+               (deletes_acked(state, p) && !keeps_watched_letters(metadata, state, p) &&
+                partition_next_acked(state, p, p->first_offset, &r));
 }
 
 static enum phase phase_run(struct trim *t,

@@ -47,7 +47,9 @@ int trim_new(struct broker *b,
 struct trim *trim_free(struct trim *t);
 
 /* Whether the partition may have something to delete, regardless of age. */
-bool trim_is_due(const struct state *state, const struct partition *p);
+bool trim_is_due(const struct state *metadata,
+                 const struct state *state,
+                 const struct partition *p);
 /* Releases the files and the results of earlier tasks. Call it after each series of tasks, even if the
  * series was cancelled. */
 void trim_forget(struct trim *t);

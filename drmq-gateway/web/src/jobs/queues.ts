@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { listGroups, listTopics, summarizeDeadLetters, type GroupRow } from "../api";
 import { errorText } from "../hooks";
+import { splitDeadLetters } from "../permissions";
 import type { JobState, Queue } from "./api";
 
 export const STATES: [JobState, string][] = [["ready", "Waiting"], ["running", "Running"], ["delayed", "Delayed"], ["retrying", "Retrying"], ["dead", "Dead"]];
@@ -17,7 +18,7 @@ export async function listQueues(signal: AbortSignal) {
   const [{ groups, unavailable_shards }, letters] = await Promise.all([listGroups(signal), summarizeDeadLetters(signal)]);
   const dead = new Map(letters.queues.map((row) => [queueKey(row), row.waiting]));
   const queues = groups
-    .filter((row) => row.kind === "queue")
+    .filter((row) => row.kind === "queue" && splitDeadLetters(row.topic)?.group !== row.group) // workers read their dead letters for on_dead
     .map((row): QueueRow => {
       const { due, leased, delayed, retrying } = row;
       const scheduled = typeof delayed === "number" && retrying !== null ? delayed - retrying : null;

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+// The onDead callbacks of an App, and their argument. letters.ts sends them.
+import type { NewMessage } from "./client.js";
+import type { Codec } from "./codec.js";
+import type { Message } from "./job.js";
+import { PARENT_HEADER, encode } from "./values.js";
+
+const DEAD_TYPE = "drmq.dead";
+
+/** @internal */
+export const TEMPLATE = Symbol("template");
+
+/** The message of a callback, with null as its first argument. */
+export type Template = NewMessage & { topic: string };
+/** An item of the gateway's list of dead letters. */
+export type Letter = Pick<Message, "partition" | "offset" | "value" | "headers"> &
+  { id?: string | null; error?: string | null; stderr?: string | null; attempts: number; origin: { partition: number; offset: number } };
+/** A task that takes a DeadJob. */
+export type DeadCallback = { readonly name: string; send: (dead: DeadJob<never>) => unknown };
+type Stored = { job: string; queue: string; id: string; own_id: string | null; error: string; attempts: number };
+
+/** The argument of an onDead callback. The ids are those of `Job`. */
+export class DeadJob<Args extends unknown[] = unknown[]> {
+  readonly task: string = "";
+  /** As the task got them. If they cannot be decoded, they are the JSON that was sent. */
+  readonly args = [] as unknown[] as Args;
+  /** That of the last attempt. */
+  readonly error: string = "";
+  readonly attempts: number = 1;
+  readonly queue: string = "tasks";
+  readonly id: string = "0:0";
+  readonly ownId?: string;
+
+  constructor(fields: Partial<DeadJob<Args>>) {
+    Object.assign(this, fields);
+  }
+}
+
+export function callbackFor(template: Template, queue: string, letter: Letter): Template {
+  const id = `${letter.origin.partition}:${letter.origin.offset}`;
+  const own = Object.entries(letter.headers).flatMap(([name, values]) => {
+    const value: unknown = Array.isArray(values) ? values.at(-1) : values;
+    return typeof value === "string" && !/^drmq-/i.test(name) ? [[name, value]] : [];
+  });
+  const value: Stored = { job: letter.value ?? "", queue, id, own_id: letter.id ?? null, error: letter.error ?? letter.stderr ?? "", attempts: letter.attempts };
+  const data = JSON.parse(template.value);
+  data.args[0] = { $type: DEAD_TYPE, value };
+  return { ...template, value: encode(data), headers: { ...Object.fromEntries(own), ...template.headers, [PARENT_HEADER]: `${queue}/${id}` } };
+}
+
+function restore(codec: Codec, { job, queue, id, own_id, error, attempts }: Stored): DeadJob {
+  const { task, args: sent = [], kwargs = {}, omitted = [] } = JSON.parse(job);
+  let args: unknown[] = sent;
+  try {
+    if (Object.keys(kwargs).length > 0) args = [...args, kwargs];
+    args = args.map((value, i) => (omitted.includes(i) ? undefined : codec.decode(value)));
+  } catch {
+    // Invalid arguments may be the reason why the job is dead.
+  }
+  return new DeadJob({ task, args, error, attempts, queue, id, ownId: own_id ?? undefined });
+}
+
+/** @internal */
+export class OnDead {
+  readonly #byTask = new Map<string | undefined, DeadCallback & { [TEMPLATE](): Template }>(); // undefined has the default
+
+  constructor(codec: Codec) {
+    const store = ({ task, args, ownId, ...facts }: DeadJob): Stored => ({ ...facts, own_id: ownId ?? null, job: encode({ task, args: codec.encode(args) }) });
+    codec.register<DeadJob, Stored>(DEAD_TYPE, DeadJob, store, (stored) => restore(codec, stored));
+  }
+
+  set(task: string | undefined, callback: DeadCallback): void {
+    if (!(TEMPLATE in Object(callback))) throw new TypeError("onDead must be a task");
+    if (callback.name === task) throw new TypeError(`Task ${task} cannot be its own onDead callback`);
+    this.#byTask.set(task, Object(callback));
+  }
+
+  template(task: string): Template | null {
+    const isCallback = [...this.#byTask.values()].some(({ name }) => name === task);
+    return (this.#byTask.get(task) ?? (isCallback ? undefined : this.#byTask.get(undefined)))?.[TEMPLATE]() ?? null;
+  }
+
+  callbacks(tasks: string[]): [string, Template | null][] | undefined {
+    return this.#byTask.size > 0 ? tasks.map((name) => [name, this.template(name)]) : undefined;
+  }
+}

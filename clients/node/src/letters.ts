@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+// Sends the onDead callbacks of a queue. _letters.py does the same for Python.
+//
+// The workers' group also reads its dead-letter topic, and chains a callback with the acknowledgement of each letter.
+// This needs no code of the App, so it runs in the process that holds the leases, however busy the handlers are.
+import { hostname } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Letter, type Template, callbackFor } from "./dead.js";
+import { DrmqError, GatewayError } from "./errors.js";
+import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS, backoff } from "./gateway.js";
+import { DECLINE_MS_MAX, type Message } from "./job.js";
+import { encode } from "./values.js";
+import type { Source } from "./worker.js";
+
+const RUN_NAME = "drmq.on_dead"; // in the history, where the letter would otherwise count as a success of its task
+const LETTERS_MAX = 16;
+const QUEUE_POLL_MS = 500;
+
+type Options = { lease: number; signal: AbortSignal; log: (text: string) => void; warn: (text: string) => void };
+
+function taskOf({ value }: Message): string | undefined {
+  try {
+    const { task } = JSON.parse(value ?? "");
+    return typeof task === "string" ? task : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+export class LetterReader {
+  readonly #gateway: Gateway;
+  readonly #callbacks: Map<string, Template | null>;
+  #topic: string | null = null;
+
+  constructor(address: Address, readonly source: Source, readonly options: Options) {
+    this.#gateway = new Gateway(address, 1);
+    this.#callbacks = new Map(source.callbacks);
+  }
+
+  /** Resolves once the cluster has stored the starting point, which must be before the worker takes a job. */
+  async begin(onResponse: () => void): Promise<void> {
+    for (let failures = 0; !this.#topic && !this.options.signal.aborted; )
+      await this.#watch(false).then(onResponse, (error: unknown) => this.#fail(error, ++failures));
+  }
+
+  async run(): Promise<void> {
+    const { lease, signal } = this.options;
+    const body = encode({ lease_ms: lease, max_messages: LETTERS_MAX, wait_ms: POLL_MS, consumer_id: `${hostname().slice(0, 64)}:${process.pid}` });
+    const headers = { "Drmq-Confirm-From": "1" }; // no start is confirmed, so a letter never uses up its attempts
+    for (let failures = 0; !signal.aborted; ) {
+      try {
+        if (!this.#topic) {
+          await this.#watch(true); // the topic was deleted, so any letter is new
+          continue;
+        }
+        const call = { method: "POST", path: this.#path("receive"), body, headers, signal, timeout: POLL_MS + RESPONSE_MS };
+        const listed = new Map<string, Letter>();
+        for (const message of (await this.#gateway.once<{ messages: Message[] }>(call)).messages) await this.#settle(message, listed);
+        failures = 0;
+      } catch (error) {
+        if (error instanceof GatewayError && error.status === 404 && this.#topic) this.#topic = null;
+        else await this.#fail(error, ++failures);
+      }
+    }
+  }
+
+  #path(route: string): string {
+    return this.source.path.replace(/[^/]*$/, `${this.#topic}/${route}`);
+  }
+
+  async #watch(existing: boolean): Promise<void> {
+    const { signal } = this.options;
+    const call = { method: "POST", path: `${this.source.path}/dead-letters/watch`, body: encode({ existing }), signal };
+    this.#topic = (await this.#gateway.once<{ topic: string | null }>(call)).topic;
+    if (!this.#topic) await sleep(QUEUE_POLL_MS, undefined, { signal });
+  }
+
+  async #fail(error: unknown, failures: number): Promise<void> {
+    if (this.options.signal.aborted) return;
+    if (!(error instanceof GatewayError)) throw error;
+    if (!error.retriable) {
+      const problem = [404, 405].includes(error.status) ? "needs a newer gateway" : "cannot read the dead letters";
+      throw new GatewayError(`onDead in queue ${this.source.name} ${problem}: ${error.message}`, error.status, error.problem);
+    }
+    this.options.warn(`Cannot watch for dead jobs, and will try again: ${error}`);
+    await backoff(failures, this.options.signal);
+  }
+
+  /** It retries briefly, because the letters of a failed request wait until their leases end. */
+  #request<T>(call: Call): Promise<T> {
+    return this.#gateway.retry(call, this.options.signal.aborted ? 0 : 3000);
+  }
+
+  async #post(route: string, { lease }: Message, fields: object, headers?: Call["headers"]): Promise<void> {
+    await this.#request({ method: "POST", path: this.#path(route), body: encode({ lease, ...fields }), headers }).catch((error: unknown) => {
+      if (!(error instanceof GatewayError && "stale" in error.problem)) throw error;
+    });
+  }
+
+  /** Returns the letter with its job's id, or undefined if it was retried or deleted. */
+  async #find({ partition, offset }: Message, listed: Map<string, Letter>): Promise<Letter | undefined> {
+    const key = `${partition}-${offset}`;
+    if (!listed.has(key)) {
+      const page = await this.#request<{ dead_letters: Letter[] }>({ method: "GET", path: `${this.source.path}/dead-letters?cursor=${key}&limit=${LETTERS_MAX}` });
+      for (const letter of page.dead_letters) listed.set(`${letter.partition}-${letter.offset}`, letter);
+    }
+    if (!listed.has(key)) { // a list from a node that lags must not cost a callback
+      const path = `/consumer-groups/drmqctl-redrive/topics/${this.#topic}/partitions/${partition}/messages/${offset}`;
+      const { state } = await this.#request<{ state: string }>({ method: "GET", path });
+      if (!["done", "cancelled", "gone"].includes(state)) throw new DrmqError("The letter is not listed yet");
+    }
+    return listed.get(key);
+  }
+
+  async #settle(message: Message, listed: Map<string, Letter>): Promise<void> {
+    const task = taskOf(message);
+    const template = task ? this.#callbacks.get(task) : null;
+    try {
+      const letter = template === null ? undefined : await this.#find(message, listed);
+      if (letter && !template) throw new DrmqError(`This worker has no task ${JSON.stringify(task)}`);
+      const follow_ups = letter && template ? [{ jobs: [callbackFor(template, this.source.name, letter)] }] : undefined;
+      await this.#post("ack", message, { runs: [[RUN_NAME, null, null, null]], follow_ups });
+    } catch (error) {
+      if (!(error instanceof DrmqError) || (error instanceof GatewayError && !error.status)) throw error;
+      const [delay_ms, reason] = [Math.min(1000 * 2 ** message.delivery, DECLINE_MS_MAX), Buffer.from(error.message).toString("utf8", 0, 1020)];
+      this.options.log(`Cannot send onDead for letter ${message.partition}:${message.offset} of ${this.#topic}, which is due again in ${delay_ms / 1000} s: ${reason}`);
+      await this.#post("nack", message, { reason, delay_ms }, { "Drmq-Decline": "1", "Drmq-No-Breaker": "1" });
+    }
+  }
+}

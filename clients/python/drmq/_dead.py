@@ -1,0 +1,84 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The on_dead callbacks of an app, and their argument. _letters.py sends them."""
+
+import contextlib
+import json
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from ._batch import STARTER
+from ._letters import DEAD_TYPE, Callbacks, Message
+from ._queue import NewJob, message_of
+from ._values import encode
+
+if TYPE_CHECKING:
+    from ._app import App, Task
+
+
+@dataclass(frozen=True)
+class DeadJob:
+    """The argument of an on_dead callback. `error` is that of the last attempt, and the ids are those of `Job`.
+
+    `args` and `kwargs` are as the task got them. If they cannot be decoded, they are the JSON that was sent.
+    """
+
+    task: str
+    args: list[Any] = field(default_factory=list)
+    kwargs: dict[str, Any] = field(default_factory=dict)
+    error: str = ""
+    attempts: int = 1
+    queue: str = "tasks"
+    id: str = "0:0"
+    own_id: str | None = None
+
+
+class OnDead:
+    def __init__(self, app: "App") -> None:
+        self._app = app
+        self._by_task: dict[str | None, Task[..., Any]] = {}  # None has the default
+        app._codec.register(DEAD_TYPE, DeadJob, self._pack, self._unpack)
+
+    def set(self, task: str | None, callback: Any) -> None:
+        if not hasattr(callback, "_send_options"):
+            raise TypeError(f"on_dead must be a task of drmq, not {callback!r}")
+        callback._reject_connection()
+        if "id" in callback._options:
+            raise ValueError("An on_dead callback cannot have an id, because it is sent for many jobs")
+        if callback.name == task:
+            raise ValueError(f"Task {task} cannot be its own on_dead callback")
+        self._by_task[task] = callback
+
+    def template(self, task: str | None) -> Message | None:
+        """Returns the message of the task's callback, without its first argument."""
+        is_callback = any(one.name == task for one in self._by_task.values())
+        if not (callback := self._by_task.get(task, None if is_callback else self._by_task.get(None))):
+            return None
+        options = {name: value for name, value in callback._options.items() if name != "connection"}
+        job, queue = NewJob(callback._data((), {}, [None]), **options), callback.app.queue(callback.queue)
+        queue._check_follows(self._app._url_of(callback.queue))
+        return message_of(job, False, queue._result_group) | {"topic": callback.queue}
+
+    def callbacks(self, loads_tasks: bool = False) -> Callbacks | None:
+        """With `loads_tasks`, the app has tasks that it has not listed."""
+        if not self._by_task:
+            return None
+        tasks, names = self._app.tasks, (one.name for one in self._by_task.values())
+        by_task = {name: self.template(name) for name in (*tasks, *self._by_task, *names, STARTER) if name}
+        return Callbacks(by_task, self.template(None) if loads_tasks else None, loads_tasks)
+
+    def _pack(self, dead: DeadJob) -> object:
+        if task := self._app.tasks.get(dead.task):
+            args, kwargs = task._parameters.pack(dead.args, dead.kwargs, 0)
+        else:
+            args, kwargs = self._app._codec.pack(dead.args), self._app._codec.pack(dead.kwargs)
+        facts = {name: value for name, value in vars(dead).items() if name not in ("task", "args", "kwargs")}
+        return facts | {"job": encode({"task": dead.task, "args": args, "kwargs": kwargs})}
+
+    def _unpack(self, value: dict[str, Any]) -> DeadJob:
+        data = json.loads(value["job"])
+        args, kwargs = data.get("args", []), data.get("kwargs", {})
+        with contextlib.suppress(Exception):  # invalid arguments may be the reason why the job is dead
+            task, first = self._app.tasks.get(data["task"]), value.get("first", 0)
+            args, kwargs = task._arguments(data, first) if task else self._app._codec.unpack([args, kwargs])
+        facts = {name: value[name] for name in ("error", "attempts", "queue", "id", "own_id")}
+        return DeadJob(data["task"], args, kwargs, **facts)

@@ -1,0 +1,150 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Sends the on_dead callbacks of a queue. letters.ts does the same for Node.
+
+The workers' group also reads its dead-letter topic, and chains a callback with the acknowledgement of each letter.
+This needs no code of the app, so it runs in the process that holds the leases, however busy the handlers are.
+"""
+
+import json
+import threading
+from collections.abc import Callable
+from typing import Any, NamedTuple
+from urllib.parse import quote
+
+from ._codec import TAG
+from ._errors import GatewayError
+from ._gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
+from ._job import DECLINE_MS_MAX, NAME_MAX, TaskJob, reason_json
+from ._log import log
+from ._values import PARENT_HEADER, SUMMARY_HEADER, encode
+
+DEAD_TYPE = "drmq.dead"
+RUN_NAME = "drmq.on_dead"  # in the history, where the letter would otherwise count as a success of its task
+LETTERS_MAX = 16
+QUEUE_POLL_SECONDS = 0.5
+
+Message = dict[str, Any]
+
+
+class Callbacks(NamedTuple):
+    """The message of each task's callback, without its first argument. `others` is for tasks that are not listed."""
+
+    by_task: dict[str, Message | None]
+    others: Message | None
+    knows_all: bool  # false if a task that is not listed must be left to another worker
+
+
+def callback_for(template: Message, queue: str, letter: Message) -> Message:
+    """`letter` is an item of the gateway's list of dead letters."""
+    position = "{partition}:{offset}".format_map(letter["origin"])
+    all_headers = TaskJob(queue, letter | {"delivery": 0}).headers
+    headers = {name: value for name, value in all_headers.items() if not name.lower().startswith("drmq-")}
+    dead = {
+        "job": letter["value"], "queue": queue, "id": position, "own_id": letter.get("id"),
+        "error": letter.get("error") or letter.get("stderr") or "", "attempts": letter["attempts"],
+        "first": int(SUMMARY_HEADER in all_headers),  # the callback of a batch has no stored first argument
+    }
+    data = json.loads(template["value"])
+    data["args"].insert(0, {TAG: DEAD_TYPE, "value": dead})
+    headers |= template.get("headers", {}) | {PARENT_HEADER: f"{queue}/{position}"}
+    return template | {"value": encode(data), "headers": headers}
+
+
+class LetterReader:
+    def __init__(
+        self, gateway: Gateway, group: str, queue: str, callbacks: Callbacks, stopping: threading.Event,
+        warn: Callable[[str, GatewayError], None],
+    ) -> None:
+        self._gateway, self._queue, self._callbacks = gateway, queue, callbacks
+        self._stopping, self._warn = stopping, warn
+        self._topics = f"/consumer-groups/{quote(group, safe='')}/topics"
+        self._list = f"{self._topics}/{quote(queue, safe='')}/dead-letters"
+        self._topic: str | None = None
+
+    def begin(self, on_response: Callable[[], None]) -> None:
+        """Returns once the cluster has stored the starting point, which must be before the worker takes a job."""
+        failures = 0
+        while not self._topic and not self._stopping.is_set():
+            try:
+                self._watch(existing=False)
+                on_response()
+            except GatewayError as error:
+                self._fail(error, failures := failures + 1)
+
+    def run(self, polls: Gateway, request: Message) -> None:
+        body, failures = encode(request | {"max_messages": LETTERS_MAX, "wait_ms": POLL_SECONDS * 1000}), 0
+        headers = {"Drmq-Confirm-From": "1"}  # no start is confirmed, so a letter never uses up its attempts
+        while not self._stopping.is_set():
+            try:
+                if not self._topic:
+                    self._watch(existing=True)  # the topic was deleted, so any letter is new
+                    continue
+                path = f"{self._topics}/{self._topic}/receive"
+                reply = polls.once("POST", path, body, timeout=POLL_SECONDS + RESPONSE_SECONDS, headers=headers)
+                listed: dict[tuple[int, int], Message] = {}
+                for message in reply["messages"]:
+                    self._settle(message, listed)
+                failures = 0
+            except GatewayError as error:
+                if error.status == 404 and self._topic:
+                    self._topic = None
+                else:
+                    self._fail(error, failures := failures + 1)
+
+    def _watch(self, existing: bool) -> None:
+        self._topic = self._gateway.once("POST", f"{self._list}/watch", encode({"existing": existing}))["topic"]
+        if not self._topic:
+            self._stopping.wait(QUEUE_POLL_SECONDS)
+
+    def _fail(self, error: GatewayError, failures: int) -> None:
+        if self._stopping.is_set():
+            return
+        if not error.retriable:
+            problem = "needs a newer gateway" if error.status in (404, 405) else "cannot read the dead letters"
+            raise GatewayError(f"on_dead in queue {self._queue} {problem}: {error}", error.status, error.problem)
+        self._warn("watch for dead", error)
+        self._stopping.wait(backoff(failures))
+
+    def _request(self, method: str, path: str, body: str = "", headers: dict[str, str] | None = None) -> Message:
+        """It retries briefly, because the letters of a failed request wait until their leases end."""
+        return self._gateway.retry(method, path, body, seconds=0 if self._stopping.is_set() else 3, headers=headers)
+
+    def _post(self, route: str, message: Message, fields: str, headers: dict[str, str] | None = None) -> None:
+        body = f'{{"lease":{encode(message["lease"])},{fields}}}'
+        try:
+            self._request("POST", f"{self._topics}/{self._topic}/{route}", body, headers)
+        except GatewayError as error:
+            if "stale" not in error.problem:
+                raise
+
+    def _find(self, message: Message, listed: dict[tuple[int, int], Message]) -> Message | None:
+        """Returns the letter with its job's id, or None if it was retried or deleted."""
+        partition, offset = key = message["partition"], message["offset"]
+        if key not in listed:
+            page = self._request("GET", f"{self._list}?cursor={partition}-{offset}&limit={LETTERS_MAX}")
+            listed.update(((one["partition"], one["offset"]), one) for one in page["dead_letters"])
+        if key not in listed:  # a list from a node that lags must not cost a callback
+            path = f"/consumer-groups/drmqctl-redrive/topics/{self._topic}/partitions/{partition}/messages/{offset}"
+            if self._request("GET", path)["state"] not in ("done", "cancelled", "gone"):
+                raise LookupError("The letter is not listed yet")
+        return listed.get(key)
+
+    def _settle(self, message: Message, listed: dict[tuple[int, int], Message]) -> None:
+        task, callbacks = TaskJob(self._queue, message).task, self._callbacks
+        template = callbacks.by_task.get(task, callbacks.others) if task else None
+        is_unknown = task and task not in callbacks.by_task and not callbacks.knows_all
+        fields = f'"runs":[["{RUN_NAME}",null,null,null]]'
+        try:
+            if (template or is_unknown) and (letter := self._find(message, listed)):
+                if not template:
+                    raise LookupError(f"This worker has no task {str(task)[:NAME_MAX]!r}")
+                fields += f',"follow_ups":[{encode({"jobs": [callback_for(template, self._queue, letter)]})}]'
+            self._post("ack", message, fields)
+        except (GatewayError, LookupError) as error:
+            if isinstance(error, GatewayError) and not error.status:
+                raise
+            delay_ms = min(1000 << min(message["delivery"], 20), DECLINE_MS_MAX)
+            text = "Cannot send on_dead for letter %d:%d of %s, which is due again in %g s: %s"
+            log.warning(text, message["partition"], message["offset"], self._topic, delay_ms / 1000, error)
+            fields = f'"reason":{reason_json(str(error))},"delay_ms":{delay_ms}'
+            self._post("nack", message, fields, {"Drmq-Decline": "1", "Drmq-No-Breaker": "1"})

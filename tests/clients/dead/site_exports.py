@@ -1,0 +1,21 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Django's tasks, for the option on_dead."""
+import importlib
+
+import drmq.django
+
+import exports
+
+task = importlib.import_module(drmq.django.PACKAGE).task(queue_name="jobs")
+mark = drmq.django.app().task(name="mark", queue="jobs")(exports.mark.function)
+fallback = drmq.django.app().task(name="fallback", queue="jobs")(exports.fallback.function)
+
+
+@task
+def export(how):
+    exports.fail(how)
+
+
+@task
+def other(how):
+    exports.fail(how)

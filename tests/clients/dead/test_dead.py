@@ -1,0 +1,229 @@
+# SPDX-License-Identifier: Apache-2.0
+"""One table of cases for on_dead in both libraries. The workers have only the rights of the production guide."""
+import contextlib
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import drmq
+import pytest
+from drmq.testing import TemporaryNode
+
+from waiting import let_time_pass, until
+
+HERE = Path(__file__).parent
+COMMANDS = {
+    "python": [sys.executable, "-m", "drmq", "exports"],
+    "django": [sys.executable, "-m", "drmq", "drmq.django"],
+    "node": [HERE / "node_modules/.bin/drmq-tasks-node", HERE / "exports.mjs"],
+}
+LETTERS = "dlq.workers.jobs"
+both = pytest.mark.parametrize("library", ["python", "node"])
+
+
+class Site:
+    def __init__(self, stack):
+        self.stack, self.node = stack, stack.enter_context(TemporaryNode())
+        self.ctl("users add shop --no-password")
+        self.ctl("acl allow shop read,write --topic jobs")
+        self.ctl("acl allow shop read --group workers")
+        self.token = self.ctl("tokens create shop").strip()
+        self.queue = drmq.Queue("jobs", url=self.node.url, token=self.token)
+
+    def ctl(self, words):
+        return subprocess.check_output(["drmqctl", "-b", self.node.brokers, *words.split()], text=True, timeout=60)
+
+    def request(self, method, route, **body):
+        return self.queue._request(method, f"/consumer-groups/workers{route}", json.dumps(body) if body else "")
+
+    def start(self, library, *options, **settings):
+        environment = os.environ | settings | {
+            "DRMQ_URL": self.node.url, "DRMQ_TOKEN": self.token, "PYTHONPATH": f"{HERE}:{os.environ['PYTHONPATH']}"}
+        with open("log", "a") as log:
+            command = [*COMMANDS[library], "--processes=1", "--queues=jobs", *options]
+            worker = self.stack.enter_context(subprocess.Popen(command, env=environment, stderr=log))
+        self.stack.callback(worker.kill)
+        return worker
+
+    def send(self, task, *args, **options):
+        return self.queue.send({"task": task, "args": args}, **options)
+
+    def reject(self, task, *args):
+        """Makes a dead letter without a worker."""
+        job = self.send(task, *args)
+        [message] = until(lambda: self.request("POST", "/topics/jobs/receive", wait_ms=1000)["messages"])
+        self.request("POST", "/topics/jobs/nack", lease=message["lease"], reject=True)
+        until(lambda: job.info().state == "dead")
+        return job
+
+    def watch(self):
+        assert self.request("POST", "/topics/jobs/dead-letters/watch", existing=False) == {"topic": LETTERS}
+
+    def letters(self):
+        return self.request("GET", "/topics/jobs/dead-letters")["total"]
+
+    def calls(self, count):
+        """Returns all calls. A further letter follows the others, to show that no call is still on its way."""
+        until(lambda: len(calls()) >= count)
+        last = self.send("other", "last")
+        until(lambda: any(call["id"] == last.id for call in calls()))
+        return [call for call in calls() if call["args"] != ["last"]]
+
+
+def calls():
+    return [json.loads(line) for line in Path("calls").read_text().split("\n")[:-1]]
+
+
+def log():
+    return Path("log").read_text()
+
+
+@pytest.fixture
+def stack(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("calls").touch()
+    Path("log").touch()
+    with contextlib.ExitStack() as stack:
+        yield stack
+    print(log(), calls())
+
+
+@pytest.fixture
+def site(stack):
+    site = Site(stack)
+    site.ctl("topics create jobs --partitions 1 --cleanup acked")
+    return site
+
+
+@both
+def test_each_final_failure_is_reported_and_no_other(stack, library):
+    site = Site(stack)
+    worker = site.start(library)
+    until(log)  # the queue does not exist yet
+    site.ctl("topics create jobs --partitions 1 --cleanup acked")
+    first = site.send("export", "raise", {"$type": "bytes", "value": "/w=="}, id="r7", headers={"tenant": "anna"})
+    site.send("export", "recover")
+    site.queue.send("no task")
+    expected = {first.id: ("mark", 2, "no paper")} | {site.send(*job).id: rest for job, rest in [
+        (["export", "reject"], ("mark", 1, "no paper")),
+        (["export", "crash"], ("mark", 2, "9")),
+        (["export", {"$type": "unknown"}], ("mark", 2, "unknown")),
+        (["limited", "hang"], ("mark", 1, "longer than" if library == "python" else "time limit")),
+        (["export", "twice"], ("mark", 2, "no paper")),
+        (["other", "twice"], ("fallback", 1, "no paper")),
+    ]}
+    until(lambda: calls() and site.letters() == len(expected) + 3)
+    found = site.calls(len(expected))
+    assert sorted(call["id"] for call in found) == sorted(expected)
+    for call in found:
+        callback, attempts, error = expected[call["id"]]
+        assert (call["callback"], call["attempts"]) == (callback, attempts) and error in call["error"]
+    facts = {"task": "export", "args": ["raise", "bytes ff"], "own_id": "r7", "queue": "jobs", "tenant": "anna"}
+    assert any(call | facts == call for call in found)
+    assert "limited" not in site.ctl(f"jobs history {LETTERS} --json")
+    site.ctl("dlq retry workers jobs r7")
+    until(lambda: sum(call.get("own_id") == "r7" for call in calls()) == 2)
+    worker.terminate()
+    assert worker.wait(60) == 0
+
+
+@both
+def test_the_first_letter_arrives_after_the_only_worker_is_lost(site, library):
+    site.ctl("groups alter workers --tries 1")
+    job, worker = site.send("export", "hang"), site.start(library, "--lease=2s")
+    until(Path("running").exists)
+    worker.kill()
+    until(site.letters)
+    site.node.kill()
+    site.node.start()
+    # Another worker is lost while it holds the letter.
+    path, body = f"/consumer-groups/workers/topics/{LETTERS}/receive", '{"lease_ms":1000}'
+    until(lambda: site.queue._request("POST", path, body, headers={"Drmq-Confirm-From": "1"})["messages"])
+    site.start(library)
+    assert [(call["id"], call["attempts"]) for call in site.calls(1)] == [(job.id, 1)]
+
+
+@both
+def test_earlier_retried_and_deleted_letters_get_no_callback(site, library):
+    site.reject("export", "earlier")
+    site.watch()
+    left, retried, deleted = (site.reject("export", how) for how in ("left", "recover", "deleted"))
+    site.ctl(f"dlq retry workers jobs {retried.id}")
+    site.ctl(f"dlq delete workers jobs {deleted.id}")
+    site.start(library)
+    assert [call["id"] for call in site.calls(1)] == [left.id]
+    assert "Cannot send" not in log()
+    site.ctl(f"topics delete {LETTERS} --yes")
+    site.calls(1)
+
+
+@both
+def test_a_callback_waits_for_its_right_and_an_unknown_task_for_another_worker(site, library):
+    site.ctl("topics create alerts --partitions 1")
+    site.watch()
+    site.reject("newer")
+    site.send("export", "reject")
+    site.start(library, MARK_QUEUE="alerts")
+    until(lambda: "alerts" in log() and "no task" in log())
+    assert site.calls(0) == []
+    site.ctl("acl allow shop read,write --topic alerts")
+    [message] = until(lambda: site.request("POST", "/topics/alerts/receive", wait_ms=1000)["messages"])
+    assert json.loads(message["value"])["task"] == "mark"
+
+
+def test_a_cleanup_policy_deletes_no_letter_that_is_left(site):
+    site.watch()
+    site.ctl(f"topics alter {LETTERS} --cleanup acked --yes")
+    job = site.send("export", "reject")
+    site.start("python")
+    site.calls(1)
+
+    def first_offset(topic):
+        return site.queue._request("GET", f"/topics/{topic}/partitions/0")["first_offset"]
+
+    until(lambda: first_offset("jobs") == 4)
+    let_time_pass(1, "a wrong deletion would come in the same round of the cleanup, or the next")
+    assert site.letters() == 2
+    site.ctl(f"dlq delete workers jobs {job.id}")
+    until(lambda: first_offset(LETTERS) == 1)
+
+
+def test_only_a_worker_can_create_the_topic(site):
+    site.ctl("topics create inbox")
+    site.ctl("acl allow shop write --topic inbox")
+    site.ctl("acl allow shop read --topic dlq.*")
+    for path in "others/topics/jobs", "workers/topics/inbox":
+        with pytest.raises(drmq.GatewayError) as error:
+            site.queue._request("POST", f"/consumer-groups/{path}/dead-letters/watch", "{}")
+        assert error.value.status == 403
+    assert "dlq." not in site.ctl("topics list")
+
+
+@both
+def test_a_standby_sends_the_callbacks_that_were_due(site, stack, library):
+    site.reject("export", "earlier")
+    worker = site.start(library)
+    site.calls(0)
+    worker.terminate()
+    worker.wait(60)
+    job, standby = site.reject("export", "due"), Site(stack)
+    mirror = ["drmq-mirror", "--from", f"drmq://{site.node.brokers}", "-b", standby.node.brokers]
+    subprocess.run([*mirror, "--topics=*", "--groups=*", "-e"], check=True, timeout=120)
+    site.node.kill()
+    standby.ctl("mirrors promote * --force")
+    standby.start(library)
+    assert [call["id"] for call in standby.calls(1)] == [job.id] and len(calls()) == 3
+
+
+def test_django(site):
+    options = {"on_dead": {"site_exports.export": "site_exports.mark", "*": "site_exports.fallback"}}
+    tasks = {"default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["jobs"], "OPTIONS": options}}
+    Path("settings.py").write_text(f"TASKS = {tasks}")
+    site.send("site_exports.export", "reject")
+    site.send("site_exports.other", "reject")
+    site.start("django", DJANGO_SETTINGS_MODULE="settings")
+    until(lambda: len(calls()) == 2)
+    assert {call["task"]: call["callback"] for call in calls()} == {
+        "site_exports.export": "mark", "site_exports.other": "fallback"}
