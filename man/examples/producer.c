@@ -4,7 +4,7 @@
  * producer.c - the lines of standard input go to a topic, as a service would send them
  *
  *     cc -o producer producer.c $(pkg-config --cflags --libs libdrmq)
- *     tail -F some.log | ./producer logs
+ *     ./producer logs <some.log
  *
  * What the library does by itself: it connects, and connects again; it packs messages into batches;
  * what a broken connection or a busy node left undone is sent again, in order and once. What is left
