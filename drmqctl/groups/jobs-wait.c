@@ -34,7 +34,7 @@ struct wait {
         const struct view *view;
         const char *topic;
         uint64_t topic_id;
-        usec_t begin_usec, polled_usec, served_usec;
+        usec_t begin_usec, polled_usec, served_usec, explained_usec;
         struct progress progress;
         bool is_cut_off, is_paused, is_unserved; /* each has been reported */
         bool is_in_line;                         /* the last result did not end with a newline */
@@ -92,10 +92,14 @@ static void explain_standstill(struct wait *w, const struct queue_wait *q) {
                 w->served_usec = w->polled_usec;
         else if (!w->is_unserved && w->polled_usec - w->served_usec >= ABSENCE_USEC) {
                 progress_clear(&w->progress);
-                log_notice("Topic %s has no worker%s%s; still waiting",
-                           w->topic,
-                           q->absent_group[0] ? " in group " : "",
-                           q->absent_group);
+                log_notice(
+                        "Topic %s has no worker%s%s; still waiting%s",
+                        w->topic,
+                        q->absent_group[0] ? " in group " : "",
+                        q->absent_group,
+                        q->absent_group[0]
+                                ? ""
+                                : ". Ordered groups and standalone consumers do not finish jobs");
                 w->is_unserved = true;
         }
 }
@@ -138,6 +142,29 @@ static int print_summary(const struct wait *w, const struct queue_wait *q) {
         return view_show(w->view, o);
 }
 
+/* A queue deletes the jobs that its groups have finished or failed, so a mistyped group would seem to have succeeded. */
+static bool is_wrong_group(const struct wait *w) {
+        const struct drmq_groups_survey *s;
+        const char *other = NULL;
+
+        if (drmq_groups_survey(w->view->client, /* group= */ NULL, /* wait_usec= */ 0, &s) < 0)
+                return false;
+        for (const struct drmq_group_info *g = s->queues; g < s->queues + s->n_queues; g++) {
+                if (!streq(g->topic, w->topic))
+                        continue;
+                if (streq(g->group, arg_group))
+                        return false;
+                if (g->end_offset > 0)
+                        other = g->group;
+        }
+        if (other)
+                log_error("Group %s does not exist on topic %s, whose jobs went to group %s",
+                          arg_group,
+                          w->topic,
+                          other);
+        return other;
+}
+
 static int wait_for_topic(struct wait *w) {
         _cleanup_(queue_wait_done) struct queue_wait q = { w->view->client, w->topic, arg_group };
         int r, has_ended;
@@ -163,7 +190,7 @@ static int wait_for_topic(struct wait *w) {
                                        q.n_unfinished,
                                        plural(q.n_unfinished, "job has", "jobs have"));
         if (q.n_dead == 0)
-                return EXIT_DONE;
+                return arg_group && is_wrong_group(w) ? EXIT_FAILED : EXIT_DONE;
         log_error("%" PRIu64 " %s failed; see drmqctl dlq show %s %s",
                   q.n_dead,
                   plural(q.n_dead, "job has", "jobs have"),
@@ -341,6 +368,18 @@ static void log_failure(const struct named_job *j, const struct outcome *x) {
                                                   : "");
 }
 
+/* Errors are ignored, because waiting for a job needs fewer rights than counting the jobs of its topic. */
+static void explain_pending_job(struct wait *w, const struct outcome *x) {
+        _cleanup_(queue_wait_done) struct queue_wait q = { w->view->client, w->topic, arg_group };
+
+        if (streq(x->state, "running") || streq(x->state, "delayed") ||
+            w->polled_usec - w->explained_usec < ABSENCE_USEC)
+                return;
+        w->explained_usec = w->polled_usec;
+        if (queue_wait_begin(&q) == 0 && queue_wait_poll(&q) == 0)
+                explain_standstill(w, &q);
+}
+
 /* Returns an exit status, or a negative errno that is logged. */
 static int wait_for_job(struct wait *w, struct named_job *j) {
         _cleanup_(outcome_done) struct outcome x = {};
@@ -349,6 +388,8 @@ static int wait_for_job(struct wait *w, struct named_job *j) {
         w->polled_usec = now_monotonic_usec();
         do {
                 has_ended = poll_job(w, j, &x);
+                if (has_ended == 0)
+                        explain_pending_job(w, &x);
                 r = has_ended > 0 ? 0 : wait_pause(w, has_ended);
         } while (r > 0);
         if (r >= 0 && w->view->form == OUTPUT_JSON)
@@ -420,7 +461,7 @@ int jobs_wait(char **args, size_t n_args, void *userdata) {
                 log_error("'%.249s' is not a valid group name: " GROUP_NAME_RULE, arg_group);
                 return EXIT_USAGE;
         }
-        w.begin_usec = w.polled_usec = w.served_usec = now_monotonic_usec();
+        w.begin_usec = w.polled_usec = w.served_usec = w.explained_usec = now_monotonic_usec();
         limit_requests(&w);
         /* This request is not repeated, so that a wrong address is an error instead of an endless wait. */
         r = client_find_topic(w.view->client, w.topic, &t);

@@ -64,6 +64,20 @@ start_wait() {
         worker_exits 0
 }
 
+@test "both kinds of wait can begin before the first worker of a new topic, and say that there is none" {
+        printf '%s\n' a.wav 'b c.wav' | drmq-send "$topic" --keep-result 1d
+        timeout 120 drmqctl jobs wait "$topic" 1 >result 2>named 3>&- &
+        named=$!
+        workers+=("$named")
+        start_wait
+        wait_until grep -q 'has no worker' err
+        wait_until grep -q 'has no worker' named
+        timeout 60 drmq-recv "$topic" -g encoders -e -P 8 --feed arg --exec 'echo "$1"'
+        worker_exits 0
+        wait "$named"
+        [ "$(<result)" = 'b c.wav' ]
+}
+
 @test "a wait for a topic fails while an earlier dead letter is left, for the group that it names" {
         drmq-send "$topic" true '[ -e repaired ] || exit 100'
         work
@@ -82,6 +96,16 @@ start_wait() {
         drmq-recv "$topic" --single -g alone -e
         waits 1 --group alone
         says 'by offset'
+}
+
+@test "a mistyped group does not hide the failures of a queue" {
+        drmqctl topics create "$topic" --cleanup acked --group g --partitions 1
+        drmq-send "$topic" --id job 'exit 100'
+        work
+        wait_until has_left 0 --group typo
+        waits 1 --group typo
+        says 'Group typo does not exist'
+        waits 1 job --group typo
 }
 
 @test "a wait for a topic follows retries and replacements, also behind many ids" {
