@@ -30,6 +30,7 @@
 #include "base/fs.h"
 #include "base/list.h"
 #include "base/logging.h"
+#include "base/text/job-decline.h"
 #include "base/text/parse.h"
 #include "cli/compacted.h"
 #include "cli/connect.h"
@@ -610,11 +611,23 @@ static int succeed(struct worker *w, struct job *j) {
         return outlet_expect(w->outlet, &j->lease) < 0 ? log_oom() : 0; /* I2 */
 }
 
+/* The shell names a missing program last, after whatever the command has printed. */
+static struct run_text last_error_line(const struct job *j) {
+        const char *text = j->errors->tail;
+        size_t end = j->errors->n_tail, begin;
+
+        while (end > 0 && text[end - 1] == '\n')
+                end--;
+        for (begin = end; begin > 0 && text[begin - 1] != '\n';)
+                begin--;
+        return (struct run_text){ text + begin, end - begin };
+}
+
 /* Lets the other jobs overtake this one, with the delays that task workers use for an unknown task. */
 static int decline(struct worker *w, struct job *j) {
         const unsigned exponent = MIN(j->lease.delivery, 20U);
         const usec_t usec = MIN(USEC_PER_SEC << exponent, DECLINE_USEC_MAX);
-        const size_t n = MIN(j->errors->n_tail, (size_t) 900);
+        const struct run_text line = last_error_line(j);
         char delay[FORMAT_MAX], reason[DRMQ_FAILURE_TEXT_MAX];
         int r;
 
@@ -627,11 +640,11 @@ static int decline(struct worker *w, struct job *j) {
                 format_duration(delay, usec));
         (void) snprintf(reason,
                         sizeof(reason),
-                        "The command cannot be run (exit status %d)%s%.*s",
+                        DECLINE_COMMAND_MARK " (exit status %d)%s%.*s",
                         exit_status(j->status),
-                        n > 0 ? ": " : "",
-                        (int) n,
-                        j->errors->tail + j->errors->n_tail - n);
+                        line.n > 0 ? ": " : "",
+                        (int) MIN(line.n, (size_t) 900),
+                        (const char *) line.p);
         r = member_decline(w->member, &j->lease, usec, reason);
         return settled(w, j, r == -ESTALE ? 0 : r);
 }

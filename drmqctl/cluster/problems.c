@@ -4,10 +4,16 @@
 #include <jansson.h>
 #include <stdio.h>
 
+#include "api/jobs/unjoined.h"
 #include "base/companions.h"
 #include "base/logging.h"
+#include "base/text/job-decline.h"
+#include "dlq/job-text.h"
+#include "state/groups/leases/attempts.h"
 
 #define NAMED_MAX 20u
+/* The partitions in which status looks for declined jobs, so that it stays quick. */
+#define SEARCHED_MAX 200u
 
 bool problems_state(const struct problem_list *l, char *dest, size_t n_dest) {
         const char *state = problem_list_is_healthy(l)            ? "healthy"
@@ -92,4 +98,82 @@ void problems_name_unserved(drmq_client *c) {
                 log_warning("Cannot list the groups that nobody serves: %s", drmq_client_error(c));
         if (n_named > NAMED_MAX)
                 log_notice("There are %zu more; see drmqctl groups", n_named - NAMED_MAX);
+}
+
+static bool is_declined(const struct drmq_job *j, const struct job_extra *x) {
+        return j->exit_status < 0 &&
+               (decline_is_of_command(j->error, j->error_size) ||
+                j->n_deliveries >= (uint64_t) j->n_failures + x->n_snoozes + DECLINES_REPORTED);
+}
+
+/* Examines the first page of one partition's jobs in one state. @place has the group, topic, partition and state. */
+static int name_declined_in(drmq_client *c, json_t *place, size_t *n_named) {
+        struct job_list_extras extras = {};
+        const char *group, *topic;
+        const struct drmq_job *jobs;
+        int partition, state, r;
+        size_t n;
+
+        if (json_unpack(place, "[ssii]", &group, &topic, &partition, &state) < 0)
+                return -EINVAL;
+        r = client_list_jobs(c,
+                             group,
+                             topic,
+                             (enum drmq_job_state) state,
+                             &(struct drmq_job_cursor){ .partition = (uint32_t) partition },
+                             DRMQ_JOBS_PAGE_MAX,
+                             &jobs,
+                             &n,
+                             &extras);
+        for (size_t i = 0; r >= 0 && i < n && jobs[i].id.partition == (uint32_t) partition; i++) {
+                const char *id = extras.jobs[i].id;
+                char position[JOB_ID_SIZE];
+
+                if (is_declined(jobs + i, extras.jobs + i) && (*n_named)++ < NAMED_MAX)
+                        log_notice("Job %s%s%s%s of %s waits in group %s%s%.*s",
+                                   job_id_format(jobs[i].id, position),
+                                   id ? " (" : "",
+                                   id ?: "",
+                                   id ? ")" : "",
+                                   topic,
+                                   group,
+                                   jobs[i].error_size > 0 ? ": " : "",
+                                   (int) jobs[i].error_size,
+                                   (const char *) jobs[i].error ?: "");
+        }
+        return r;
+}
+
+static void add_place(json_t *places, const struct drmq_group_info *g, enum drmq_job_state state) {
+        (void) json_array_append_new(
+                places, json_pack("[ssii]", g->group, g->topic, (int) g->partition, (int) state));
+}
+
+void problems_name_declined(drmq_client *c) {
+        json_auto_t *places =
+                json_array(); /* copies, because the next call invalidates the survey */
+        const struct drmq_groups_survey *s;
+        size_t n_named = 0, at = 0;
+        int r = drmq_groups_survey(c, /* group= */ NULL, /* wait_usec= */ 0, &s);
+
+        for (size_t i = 0; r >= 0 && i < s->n_queues; i++) {
+                const struct drmq_group_info *g = s->queues + i;
+
+                if (g->n_redelivered > 0 && g->n_delayed + g->n_waiting > 0) {
+                        add_place(places, g, DRMQ_JOB_RETRYING);
+                        add_place(places, g, DRMQ_JOB_READY);
+                }
+        }
+        for (; r >= 0 && at < json_array_size(places) && at / 2 < SEARCHED_MAX &&
+               n_named <= NAMED_MAX;
+             at++) {
+                r = name_declined_in(c, json_array_get(places, at), &n_named);
+                if (r == -EPERM || r == -ENOENT)
+                        r = 0; /* the user may be able to read other queues */
+        }
+        if (r < 0)
+                log_warning("Cannot list the jobs that workers decline: %s", drmq_client_error(c));
+        else if (n_named == 0 || n_named > NAMED_MAX || at < json_array_size(places))
+                log_notice(
+                        "For all jobs that workers decline, see their logs, or drmqctl jobs list GROUP TOPIC");
 }

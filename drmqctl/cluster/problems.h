@@ -13,3 +13,5 @@ bool problems_state(const struct problem_list *l, char *dest, size_t n_dest);
 struct output *problems_rows(const struct problem_list *l);
 /* Logs the lease groups that hold due jobs of a queue and have no members, because a problem's text cannot name them. */
 void problems_name_unserved(drmq_client *c);
+/* Logs the jobs that workers keep declining, with the reasons. */
+void problems_name_declined(drmq_client *c);

@@ -421,7 +421,8 @@ struct change {
         size_t n_ids;
         struct output *output; /* what is not printed yet */
         uint64_t n_done, n_failed, n_unaffected;
-        int error; /* logged */
+        uint64_t n_begun; /* of n_failed: cancelled while a worker had them */
+        int error;        /* logged */
 };
 
 static void change_done(struct change *x) {
@@ -476,6 +477,7 @@ static int on_result(const struct drmq_job_result *result, void *userdata) {
                 x->n_unaffected++;
         else
                 x->n_failed++;
+        x->n_begun += streq(x->verb, "cancel") && streq(result->outcome, "running");
 
         if (!x->output && output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &x->output) < 0) {
                 x->error = log_oom();
@@ -504,7 +506,11 @@ static int change_finish(struct change *x, int r) {
         if (x->n_unaffected > 0)
                 log_warning("Cancelling affects only lease groups. Ordered groups, Kafka consumer "
                             "groups and standalone consumers still receive the message");
-        if (x->n_failed > 0)
+        if (x->n_begun > 0)
+                log_notice(
+                        "A job that a worker already has is cancelled too, and is not retried. "
+                        "Task workers and drmq-recv --end-cancelled stop it; other workers let it finish");
+        if (x->n_failed > x->n_begun)
                 log_error("Could not %s every job; the output says why", x->verb);
         if (r > 0)
                 log_error("Interrupted; only the jobs in the output were changed");
@@ -605,7 +611,8 @@ const struct verb jobs_verbs[] = {
           "keep jobs from being delivered to any lease group",
           jobs_cancel,
           .example = "jobs cancel mail 17",
-          .details = JOB_HELP " A job that is already running is not stopped, but is not retried.",
+          .details = JOB_HELP
+          " A job that is already running is not retried. Task workers and drmq-recv --end-cancelled stop it. The exit status is then 7, because the job may have had effects.",
           .options = yes_options },
         { "jobs run",
           "GROUP TOPIC JOB...",

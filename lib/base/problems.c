@@ -83,7 +83,7 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
         [PROBLEM_REDRIVE_DENIED] = { "redrive-denied", SEVERITY_DEGRADED, LOCAL,
                 "Run \"drmqctl groups describe sqs\" for the queue, and set its RedrivePolicy again." },
         [PROBLEM_TASK_UNKNOWN] = { "task-unknown", SEVERITY_DEGRADED, LOCAL,
-                "The logs of the workers name the queue and the task. Deploy a worker that knows it, or run \"drmqctl jobs cancel\"." },
+                "\"drmqctl status\" and the logs of the workers name the jobs. Deploy the task or the missing program, or run \"drmqctl jobs cancel\"." },
         [PROBLEM_OUTBOX_STUCK] = { "outbox-stuck", SEVERITY_DEGRADED, 0,
                 "The metric drmq_outbox_rows names the database and who reported it. Run \"drmq-tasks APP --outbox list\" for the rows and their errors." },
         [PROBLEM_OUTBOX_SILENT] = { "outbox-silent", SEVERITY_NOTICE, 0,

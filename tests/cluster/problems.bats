@@ -197,6 +197,8 @@ overwrite() {
         done
         in_tools task-unknown 'jobs wait for a worker that knows their task'
         in_node task-unknown 'jobs wait for a worker that knows their task'
+        run -1 drmqctl status
+        [[ $output == *"Job $job of work waits in group"* ]]
         drmqctl jobs cancel work "$job"
         cluster_wait_healthy
 }

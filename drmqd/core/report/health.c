@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/job-decline.h"
 #include "base/text/job-result.h"
 #include "base/text/job-step.h"
 #include "drmqd/core/conn/auth.h"
@@ -35,7 +36,11 @@
 #include "raft/membership.h"
 #include "raft/rollback.h"
 #include "state/cluster/shortfall.h"
+#include "state/groups/leases/snoozes.h"
 #include "state/topics/topic-configs.h"
+
+/* The failures of a shard that one check examines. A job beyond them is reported after DECLINES_REPORTED deliveries. */
+#define FAILURES_EXAMINED_MAX 4096u
 
 /* NOLINTNEXTLINE(misc-redundant-expression) */
 static_assert(PROBLEM_LAG_USEC_MAX == CLUSTER_LAG_USEC_MAX, "the client's copy");
@@ -374,16 +379,44 @@ static void check_steps(const struct broker *b, struct problem_list *l) {
         }
 }
 
-static void check_tasks(const struct broker *b, struct problem_list *l) {
-        for (size_t i = 0; i < b->n_shards; i++)
-                if (shard_is_writable(b->shards[i]) && b->shards[i]->state->groups.n_unknown > 0) {
-                        problem_add(l,
-                                    PROBLEM_TASK_UNKNOWN,
-                                    b->shard_config.node_id,
-                                    PROBLEM_NO_SHARD,
-                                    "jobs wait for a worker that knows their task");
-                        return;
+/* One decline is enough: it follows several deliveries, and may have stopped the last worker. */
+static bool has_broken_command(struct groups *gs) {
+        unsigned n = 0;
+
+        if (gs->n_declined == gs->n_snoozed)
+                return false;
+        MAP_FOREACH(&gs->by_id, k) {
+                const struct group *g = CONTAINER_OF(k, struct group, by_id);
+
+                for (uint64_t at = 0; (at = failures_next(g, at)) != UINT64_MAX; at++) {
+                        const struct failure *f = failures_find(g, at);
+                        const struct waiting *w = group_waiting(g, at);
+
+                        if (f && w && w->is_declined && !waiting_is_snoozed(w) &&
+                            decline_is_of_command(f->text, f->n_text))
+                                return true;
+                        if (++n == FAILURES_EXAMINED_MAX)
+                                return false;
                 }
+        }
+        return false;
+}
+
+static void check_tasks(const struct broker *b, struct problem_list *l) {
+        bool is_broken = false, is_unknown = false;
+
+        for (size_t i = 0; i < b->n_shards && !is_broken; i++)
+                if (shard_is_writable(b->shards[i])) {
+                        is_broken = has_broken_command(&b->shards[i]->state->groups);
+                        is_unknown |= b->shards[i]->state->groups.n_unknown > 0;
+                }
+        if (is_broken || is_unknown)
+                problem_add(l,
+                            PROBLEM_TASK_UNKNOWN,
+                            b->shard_config.node_id,
+                            PROBLEM_NO_SHARD,
+                            is_broken ? "jobs wait because their command cannot be run"
+                                      : "jobs wait for a worker that knows their task");
 }
 
 static void check_configs(const struct broker *b, struct problem_list *l) {

@@ -78,7 +78,7 @@ has_state() { drmqctl jobs show --group g "$topic" "$1" --json | jq -e ".state =
 }
 
 @test "a job that exits with 127 stops at most three workers, is overtaken, is reported, and runs after the repair" {
-        drmq-send "$topic" ./missing 'touch later'
+        drmq-send "$topic" 'seq 999 >&2; ./missing' 'touch later'
         for _ in 1 2 3; do
                 work sh -e --tries 1
                 expect 1
@@ -86,13 +86,16 @@ has_state() { drmqctl jobs show --group g "$topic" "$1" --json | jq -e ".state =
         done
         says 'left to another worker'
         drmqctl jobs show --group g "$topic" 0:0 | grep 'missing: not found'
+        for _ in waiting due; do
+                run_timeout drmqctl status
+                expect 1
+                [[ $output == *'their command cannot be run'* ]]
+                says "Job 0:0 of $topic waits in group g: The command cannot be run .exit status 127.: sh: .*missing: not found"
+                drmqctl jobs run g "$topic" 0:0
+        done
 
         start_worker "$topic" --exec sh --pause-if-broken 10ms
         wait_until test -e later
-        is_reported() {
-                drmqctl status --json | grep -q task-unknown || ! { drmqctl jobs run g "$topic" 0:0 || true; }
-        }
-        wait_until is_reported
         echo 'echo "$DRMQ_ATTEMPT" >attempt' | install /dev/stdin new
         mv new missing
         drmqctl jobs run g "$topic" 0:0 || true # it may be running
@@ -135,7 +138,10 @@ verbose='seq 500000; touch printed; until [ -e go ]; do sleep 0.05; done; echo e
                 --exec 'trap "exit 0" TERM; tail -f /dev/null & echo $! >"pid$DRMQ_OFFSET"; wait'
         wait_until has_lines pid0 1
         wait_until has_lines pid1 1
-        drmqctl jobs cancel "$topic" 0:1 || true
+        run_timeout drmqctl jobs cancel "$topic" 0:1
+        expect 7
+        says 'is cancelled too'
+        [[ $stderr != *'Could not'* ]]
         wait_until is_gone "$(<pid1)"
         wait_until has_unfinished 0
         kill "$(<pid0)"
