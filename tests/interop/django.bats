@@ -62,6 +62,18 @@ contract() { # PYTHON [DIRECTORY OF django-tasks]
         TASKS_API=django_tasks contract "$installed/django6/bin/python" "$installed/django-tasks/0.9.0"
 }
 
+@test "enqueue accepts the deferred annotations of the newest Python" {
+        PYTHONPATH=$PYTHONPATH:$(echo "$installed"/django6/lib/python3.12/site-packages) "$installed/versions/newest/bin/python" - <<'END'
+import django.conf, django.tasks, drmq.testing
+django.conf.settings.configure(TASKS={"default": {"BACKEND": "drmq.django.Backend"}})
+@django.tasks.task
+def ship(order: Missing) -> Missing: pass
+with drmq.testing.Capture() as capture:
+    ship.enqueue(1)
+assert capture.jobs[0].args == [1]
+END
+}
+
 @test "one trace spans the sender and the workers" {
         start_gateway
         start worker "$python" -m drmq traced --processes 2

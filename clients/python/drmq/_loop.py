@@ -89,9 +89,14 @@ def run(value: Awaitable[Any]) -> Any:
         own_loop().move_to_background()
     # async_to_sync keeps the ORM's calls in this thread, whose connections are checked. It has no argument for a loop.
     asgiref = importlib.import_module("asgiref.sync")
-    caller = asgiref.SyncToAsync.threadlocal
-    caller.main_event_loop, caller.main_event_loop_pid = loop or own_loop().loop, os.getpid()
-    return asgiref.async_to_sync(awaited)(value)
+    caller = vars(asgiref.SyncToAsync.threadlocal)
+    before = caller.copy()  # a sender may be a view, whose thread has the loop of its server
+    caller.update(main_event_loop=loop or own_loop().loop, main_event_loop_pid=os.getpid())
+    try:
+        return asgiref.async_to_sync(awaited)(value)
+    finally:
+        caller.clear()
+        caller.update(before)
 
 
 def changes(before: Variables, after: Variables) -> Variables:
