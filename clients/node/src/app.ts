@@ -3,15 +3,18 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { inspect } from "node:util";
 import { STARTER, SUMMARY_HEADER, runStarter } from "./batch.js";
-import { Client, type QueueOptions, type SendOptions, capturing } from "./client.js";
+import { Client, type QueueOptions, type ScheduleOptions, type SendOptions, capturing } from "./client.js";
 import { type Class, Codec } from "./codec.js";
 import { type DeadCallback, OnDead } from "./dead.js";
 import { DrmqError, PermanentFailure } from "./errors.js";
 import { Forwarder } from "./forwarder.js";
+import { type AroundJob, ProcessHooks, runAround } from "./hooks.js";
 import { type Job, type Outcome, type Policy, type RetryOptions, type RunningJob, UnknownTask, policyOf } from "./job.js";
 import { type Performer, workHere } from "./local.js";
-import type { OutboxPool } from "./outbox.js";
+import { type FailedJob, type QueueCounts, counts, failed, ping } from "./monitor.js";
+import { type OutboxPool, isQueueName } from "./outbox.js";
 import type { Manifest } from "./pipe.js";
+import { type Schedules, addSchedule, declareSchedules, newSchedules } from "./schedules.js";
 import { Task } from "./task.js";
 import { type Headers, traced } from "./trace.js";
 import { type Duration, type Limits, type QueueLimits, encode, limitsOf, printable } from "./values.js";
@@ -27,10 +30,14 @@ export const DEFAULT_POLICY: Policy = { ...policyOf({ backoff: BACKOFF, timeout:
 export const SERVICE = Symbol.for("drmq.service");
 export const runningJobs = new AsyncLocalStorage<RunningJob>();
 
-export type Service = Performer & { manifest: Manifest; outbox?: OutboxPool };
+export type Service = Performer & { manifest: Manifest; hooks: ProcessHooks; outbox?: OutboxPool };
 export type TaskJob = Job<unknown> & { readonly task: string };
 
 export interface AppOptions extends QueueOptions {
+  /** Marks the schedules of its tasks. Each App in a cluster needs its own. */
+  name?: string;
+  /** Workers serve these queues for all tasks, which select one with `options({ queue })`. */
+  queues?: readonly string[];
   /** Stores each id as TASK:ID, so that different tasks can use the same one. */
   idsPerTask?: boolean;
   /** A Pool of pg for the database whose table drmq_outbox the workers forward. */
@@ -43,8 +50,8 @@ export interface DeclareOptions extends Pick<SendOptions, "priority" | "keepResu
   expires?: Duration;
 }
 
-/** By default a task has 35 attempts, a back-off from 2 s to 1 h, and a time limit of 30 minutes. */
-export interface TaskOptions extends DeclareOptions, RetryOptions {
+/** By default a task has 35 attempts, a back-off from 2 s to 1 h, and a time limit of 30 minutes. With `cron` or `every`, workers declare a schedule for it. */
+export interface TaskOptions extends DeclareOptions, RetryOptions, Pick<ScheduleOptions, "cron" | "zone" | "every" | "noOverlap"> {
   attempts?: number;
   /** This task gets a DeadJob at least once for each job that becomes a dead letter, also after a timeout or a crash. */
   onDead?: DeadCallback;
@@ -82,13 +89,20 @@ export class App {
   readonly #onDead = new OnDead(this.#codec);
   readonly #tasks = new Map<string, { queue: string; handler: TaskHandler; policy: Policy }>();
   readonly #queues = new Set<string>(); // also of the declared tasks
+  readonly #sharedQueues: readonly string[];
+  readonly #schedules: Schedules;
+  readonly #processHooks = new ProcessHooks();
+  readonly #around: AroundJob[] = [];
   readonly #limits = new Map<string, Limits>();
   readonly #beforeSend: ((headers: Headers, task: string) => void)[] = [];
   readonly #before: ((job: TaskJob) => unknown)[] = [];
   readonly #after: ((job: TaskJob, error: unknown) => unknown)[] = [];
 
-  constructor({ idsPerTask = false, outbox, ...options }: AppOptions = {}) {
+  constructor({ idsPerTask = false, outbox, name, queues = [], ...options }: AppOptions = {}) {
     if (outbox !== undefined && !("idleCount" in Object(outbox))) throw new TypeError("outbox must be a Pool of pg");
+    if (!Array.isArray(queues) || !queues.every((queue) => typeof queue === "string" && isQueueName(queue))) throw new TypeError("queues must be a list of names of queues");
+    for (const queue of (this.#sharedQueues = [...queues])) this.#queues.add(queue);
+    this.#schedules = newSchedules(name, options.group);
     this.#outbox = outbox;
     this.#idsPerTask = idsPerTask;
     this.#client = new Client(options, true);
@@ -99,12 +113,14 @@ export class App {
   task<Args extends unknown[], Result>(name: string, options: TaskOptions, handler: (...args: Args) => Result): Task<Args, Stored<Awaited<Result>>>;
   task(name: string, ...rest: [TaskHandler] | [TaskOptions, TaskHandler]): Task<never[], unknown> {
     const [options, handler] = rest.length === 1 ? [{}, rest[0]] : rest;
-    const { attempts = ATTEMPTS, backoff = BACKOFF, delays, timeout = "30min", softTimeout, onDead, ...sending }: TaskOptions = options;
+    const { attempts = ATTEMPTS, backoff = BACKOFF, delays, timeout = "30min", softTimeout, onDead, cron, zone, every, noOverlap, ...sending }: TaskOptions = options;
     const task = this.declare(name, sending);
     if (typeof handler !== "function") throw new TypeError("The handler must be a function");
     if (!Number.isInteger(attempts) || attempts < 1 || attempts >= 2 ** 32) throw new RangeError("attempts must be a whole number from 1");
     if (this.#tasks.has(name)) throw new DrmqError(`The App already has a task "${name}"`);
     if (onDead !== undefined) this.#onDead.set(name, onDead);
+    const { priority, keepResult, expires } = sending;
+    addSchedule(this.#schedules, name, task.queue, { cron, zone, every, noOverlap, priority, keepResult, expires });
     this.#tasks.set(name, { queue: task.queue, handler, policy: { ...policyOf({ backoff, delays, timeout }, softTimeout), attempts } });
     return task;
   }
@@ -114,7 +130,8 @@ export class App {
     if (typeof name !== "string" || !name) throw new TypeError("A task needs a name");
     this.#client.message({ ...options, data: null }); // so that a wrong option fails now
     this.#queues.add(queue);
-    return new Task({ client: this.#client, outbox: this.#outbox, codec: this.#codec, hooks: this.#beforeSend, running: currentJob as () => RunningJob, idsPerTask: this.#idsPerTask, call: this.#call }, name, queue, options);
+    const performer = () => (this.#tasks.has(name) ? this.#performer : undefined);
+    return new Task({ client: this.#client, queues: this.#queuesOf(queue), performer, outbox: this.#outbox, codec: this.#codec, hooks: this.#beforeSend, running: currentJob as () => RunningJob, idsPerTask: this.#idsPerTask, call: this.#call }, name, queue, options);
   }
 
   /** Names the default for the option `onDead`. It does not apply to the callbacks themselves. */
@@ -147,34 +164,78 @@ export class App {
     this.#after.unshift(hook);
   }
 
+  /** The hook surrounds each attempt, for example with a transaction, a lock or a context. The first is the outermost. */
+  aroundJob(hook: AroundJob): void {
+    this.#around.push(hook);
+  }
+
+  /** The hook runs in each child of a worker, before any job. If it throws, the App has failed to load. */
+  onProcessStart(hook: () => unknown): void {
+    this.#processHooks.onStart.push(hook);
+  }
+
+  /** The hook runs when a child stops or is replaced, unless it is killed. An error of the hook is only logged. */
+  onProcessStop(hook: () => unknown): void {
+    this.#processHooks.onStop.push(hook);
+  }
+
+  /** Returns the number of jobs in each state, for the group of the workers. */
+  counts(queue = "tasks"): Promise<QueueCounts> {
+    return counts(this.#client, queue);
+  }
+
+  /** Returns the oldest dead letters that have been neither retried nor deleted. The default limit is 100. */
+  failed(queue = "tasks", options: { limit?: number } = {}): Promise<FailedJob[]> {
+    return failed(this.#client, queue, options);
+  }
+
+  /** Returns true if a gateway accepts the token and can serve requests. Otherwise it throws GatewayError. */
+  ping(): Promise<true> {
+    return ping(this.#client);
+  }
+
   /** Runs the tasks in this process, as `Queue.work` does. Unlike drmq-tasks-node, it cannot end a task that hangs. */
   async work({ queues, ...options }: WorkerOptions & { queues?: string[] } = {}): Promise<void> {
     const service = this[SERVICE]();
     const [sources, ended] = [selectSources(service.manifest.sources, queues), new AbortController()];
-    const forwarding = this.#outbox && new Forwarder(this.#outbox, this.#client, options.log ?? ((text) => console.error(`drmq: ${printable(text)}`))).run(ended.signal);
+    const log = options.log ?? ((text: string) => console.error(`drmq: ${printable(text)}`));
+    if (service.hooks.onStart.length > 0) await service.hooks.start(); // otherwise the worker handles signals from this call on
+    void declareSchedules(this.#schedules, service.manifest.address, sources, ended.signal, log);
+    const forwarding = this.#outbox && new Forwarder(this.#outbox, this.#client, log).run(ended.signal);
     try {
       await workHere(service, sources, [...this.#tasks.values()].map((task) => task.policy), options);
     } finally {
       ended.abort();
       await forwarding;
+      await service.hooks.stop(log);
     }
   }
 
   /** @internal */
   [SERVICE](): Service {
     const attempts = new Map<string, number>();
-    for (const { queue, policy } of this.#tasks.values()) attempts.set(queue, Math.max(attempts.get(queue) ?? ATTEMPTS, policy.attempts ?? 0));
-    const fewest = (queue: string) => Math.min(...[...this.#tasks.values()].filter((task) => task.queue === queue).map((task) => task.policy.attempts ?? ATTEMPTS));
+    for (const { queue, policy } of this.#tasks.values())
+      for (const name of this.#queuesOf(queue)) attempts.set(name, Math.max(attempts.get(name) ?? ATTEMPTS, policy.attempts ?? 0));
+    const fewest = (queue: string) => Math.min(...[...this.#tasks.values()].filter((task) => this.#queuesOf(task.queue).includes(queue)).map((task) => task.policy.attempts ?? ATTEMPTS));
     for (const name of this.#limits.keys()) if (!attempts.has(name)) process.emitWarning(`This worker ignores the limits of queue ${name}, because no task uses that queue`);
     for (const name of attempts.keys()) this.#client.served.add(name);
     const callbacks = this.#onDead.callbacks([...this.#tasks.keys(), STARTER]);
     const manifest: Manifest = {
       address: this.#client.connection.address,
       hasOutbox: !!this.#outbox,
+      schedules: this.#schedules,
       sources: [...attempts].map(([name, attempts]) => ({ name, path: this.#client.queuePath(name), attempts, taskAttempts: fewest(name), callbacks, limits: this.#limits.get(name) ?? {} })),
       tasks: [...this.#tasks].map(([name, { policy }]) => [name, { ...policy, delays: undefined }]),
     };
-    return { client: this.#client, outbox: this.#outbox, manifest, perform: (job) => runningJobs.run(job, () => this.#perform(job)) };
+    return { ...this.#performer, outbox: this.#outbox, manifest, hooks: this.#processHooks };
+  }
+
+  #queuesOf(own: string): string[] {
+    return [own, ...this.#sharedQueues];
+  }
+
+  get #performer(): Performer {
+    return { client: this.#client, perform: (job) => runningJobs.run(job, () => this.#perform(job)) };
   }
 
   readonly #call = async (name: string, args: unknown[], data: () => object, isKept: boolean): Promise<unknown> => {
@@ -195,7 +256,7 @@ export class App {
         let error: unknown;
         try {
           for (const hook of this.#before) await hook(job);
-          return await call();
+          return await (this.#around.length > 0 ? runAround(this.#around, job, call) : call());
         } catch (thrown) {
           throw (error = thrown);
         } finally {

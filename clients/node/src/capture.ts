@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // For unit tests: takes the place of the gateway, so that all the checks of a real send still apply.
+import { Backlog, Entry } from "./backlog.js";
 import type { BatchSummary } from "./batch.js";
-import { type Client, type NewMessage, capturing } from "./client.js";
+import { type Client, type NewMessage, capturedApps, capturing } from "./client.js";
 import { Codec } from "./codec.js";
 import { DrmqError } from "./errors.js";
 import type { Call, Gateway } from "./gateway.js";
-import { type Progress, RunningJob } from "./job.js";
-import { encode } from "./values.js";
+import { type Message as Delivery, type Outcome, type Progress, RunningJob } from "./job.js";
+import type { Performer } from "./local.js";
+import { encode, rejectOptions } from "./values.js";
 
 export interface CapturedJob {
   how: "send" | "chain" | "batch" | "then" | "onFailure" | "schedule" | "outbox";
@@ -21,16 +23,28 @@ export interface CapturedJob {
 }
 
 type Message = NewMessage & { topic?: string };
-type NewBatch = { topic: string; parts?: number[]; jobs?: Message[]; then?: Message; on_failure?: Message; keep_ms?: number };
+type NewBatch = { topic: string; group?: string; parts?: number[]; jobs?: Message[]; then?: Message; on_failure?: Message; keep_ms?: number };
+
+/** Keeps the error itself, of which an outcome has only the text. */
+class CapturingJob extends RunningJob {
+  error: unknown;
+
+  override run(handler: () => unknown, convert?: (value: unknown) => unknown): Promise<Outcome> {
+    return super.run(() => (async () => handler())().catch((error: unknown) => Promise.reject((this.error = error))), convert);
+  }
+}
 
 class Capture {
   /** What would have been sent. A task that throws chains nothing. */
   readonly jobs: CapturedJob[] = [];
   readonly progress: Progress[] = [];
+  /** The last error of each job that has failed in `run`. */
+  readonly errors: unknown[] = [];
   /** Of the tasks that are called. */
   attempt = 1;
   snoozes = 0;
   readonly #outer = { connection: capturing.connection, run: capturing.run, recordRows: capturing.recordRows };
+  #backlog = new Backlog();
   readonly #parts: Message[][] = [];
   readonly #results = new Map<string, object[]>();
 
@@ -53,44 +67,102 @@ class Capture {
     return { batch, queue: "tasks", group: "workers", state: failed > 0 ? "failed" : "succeeded", total, pending: 0, succeeded: total - failed, failed };
   }
 
-  #record(how: CapturedJob["how"], queue: string, messages: Message[]): void {
-    for (const { value, topic = queue, ...options } of messages) {
-      const data = JSON.parse(value);
-      const codec = capturing.codecs.get(data?.task);
-      const args = codec ? (codec.decode(data.args) as unknown[]).map((arg, i) => (data.omitted?.includes(i) ? undefined : arg)) : [];
-      this.jobs.push({ how, queue: topic, task: codec && data.task, args, data, options });
+  /**
+   * Runs the recorded tasks and all that follow from them, without delays. Returns the job of each attempt.
+   * It throws the first error of a task, which ends that job. With `retry`, a job uses all of its attempts instead.
+   */
+  async run({ retry = false, limit = 10_000, ...unknown }: { retry?: boolean; limit?: number } = {}): Promise<CapturedJob[]> {
+    rejectOptions(unknown);
+    const ran = [];
+    this.#noticeClear();
+    for (const entry of this.#backlog.waiting) {
+      if (capturing.run !== this.#run) throw new DrmqError("A capture can run jobs only until it is closed");
+      if (ran.length >= limit) throw new DrmqError(`Task ${entry.job.task} is still waiting after ${limit} attempts in all`);
+      this.#backlog.waiting.delete(entry);
+      const app = capturedApps.get(entry.job.task);
+      if (!app) continue;
+      ran.push(entry.job);
+      await this.#attempt(app, entry, retry);
+    }
+    return ran;
+  }
+
+  async #attempt(app: Performer, entry: Entry, retry: boolean): Promise<void> {
+    const job = this.#newJob(entry.message, entry.job.queue, app.client);
+    const outcome = await app.perform(job);
+    const { reason, reject, snooze } = JSON.parse(`{${outcome.fields?.slice(1) ?? ""}}`);
+    if (outcome.route === "ack") {
+      if (outcome.log) process.emitWarning(`Job ${job.id} ${outcome.log}`);
+      this.#recordFollowUps(job.queue, outcome);
+      this.#backlog.end(entry, outcome.result ? { state: "done", value: JSON.parse(outcome.result).value } : { state: "gone", error: "it was sent without keepResult" });
+    } else if (snooze || (retry && !reject)) {
+      entry[snooze ? "snoozes" : "attempt"]++;
+      this.#backlog.waiting.add(entry);
+    } else {
+      this.errors.push(job.error ?? new DrmqError(reason));
+      this.#backlog.end(entry, { state: "dead", error: reason });
+      if (!retry) throw this.errors.at(-1);
     }
   }
 
-  #recordBatch({ topic, parts = [], jobs = [], then, on_failure, keep_ms }: NewBatch): void {
+  /** A test may empty `jobs` to discard what its set-up has sent. */
+  #noticeClear(): void {
+    if (this.jobs.length === 0) this.#backlog = new Backlog();
+  }
+
+  #record(how: CapturedJob["how"], queue: string, messages: Message[]): Entry[] {
+    this.#noticeClear();
+    return messages.map(({ value, topic = queue, ...options }) => {
+      const data = JSON.parse(value);
+      const codec = capturing.codecs.get(data?.task);
+      const args = codec ? (codec.decode(data.args) as unknown[]).map((arg, i) => (data.omitted?.includes(i) ? undefined : arg)) : [];
+      const entry = new Entry({ how, queue: topic, task: codec && data.task, args, data, options }, this.jobs.length);
+      this.jobs.push(entry.job);
+      if (!["schedule", "batch", "then", "onFailure"].includes(how)) this.#backlog.add(entry);
+      return entry;
+    });
+  }
+
+  #recordBatch({ topic, group = "workers", parts = [], jobs = [], then, on_failure, keep_ms }: NewBatch): void {
     const withKeep = (job: Message) => (JSON.parse(job.value).keep ? { ...job, keep_ms } : job);
-    this.#record("batch", topic, [...parts.flatMap((part) => this.#parts[part]), ...jobs].map(withKeep));
-    this.#record("then", topic, then ? [then] : []);
-    this.#record("onFailure", topic, on_failure ? [on_failure] : []);
+    const id = `0:${this.jobs.length}`;
+    const entries = this.#record("batch", topic, [...parts.flatMap((part) => this.#parts[part]), ...jobs].map(withKeep));
+    const callbacks = [...this.#record("then", topic, then ? [then] : []), ...this.#record("onFailure", topic, on_failure ? [on_failure] : [])];
+    this.#backlog.addBatch({ id, queue: topic, group, entries, callbacks });
   }
 
   #request({ method, path, body }: Call): object {
     const [, name = "", route] = /\/topics\/([^/?]+)\/?([^?]*)/.exec(path) ?? [];
     const [topic, first, request] = [decodeURIComponent(name), this.jobs.length, JSON.parse(body ?? "null")];
     const until = path.includes("dedup_until=finished") && { dedup_until: "finished" };
+    const response = this.#backlog.response(route);
+    if (response) return response;
     if (route === "produce") this.#record("send", topic, request.map((message: Message) => ({ ...message, ...until })));
     else if (route === "batches/parts") return { part: this.#parts.push(request.jobs) - 1 };
     else if (route === "batches") this.#recordBatch({ ...request, topic });
     else if (method === "PUT") this.#record("schedule", topic, [{ ...request, name: decodeURIComponent(path.replace(/.*\//, "")) }]);
     else if (this.#results.has(route)) return { results: this.#results.get(route), next: null };
-    else if (route) throw new DrmqError("A capture runs no jobs, so it has no results or states. Use startNode() for that");
+    else if (route) throw new DrmqError("A capture runs no jobs before run(), and then has only their results. Use startNode() for more");
     return { batch: `0:${first}`, results: this.jobs.slice(first).map((_, i) => ({ partition: 0, offset: first + i })) };
   }
 
-  readonly #run = async (client: Client, queue: string, data: unknown, call: (job: RunningJob) => Promise<unknown>): Promise<unknown> => {
-    const job = new RunningJob({ partition: 0, offset: 0, value: encode(data), headers: {}, delivery: this.attempt, snoozes: this.snoozes, lease: "" }, queue, client, () => {});
+  #newJob(message: Delivery, queue: string, client: Client): CapturingJob {
+    const job = new CapturingJob(message, queue, client, () => {});
     const check = job.progress; // it reports only now and then
     Object.assign(job, { progress: (progress: Progress) => (check(progress), void this.progress.push(JSON.parse(encode(progress)))) });
-    const running = call(job);
-    const { followUps = "{}" } = await job.run(() => running);
+    return job;
+  }
+
+  #recordFollowUps(queue: string, { followUps = "{}" }: Outcome): void {
     const { jobs = [], batches = [] } = JSON.parse(followUps);
     this.#record("chain", queue, jobs);
     for (const batch of batches) this.#recordBatch(batch);
+  }
+
+  readonly #run = async (client: Client, queue: string, data: unknown, call: (job: RunningJob) => Promise<unknown>): Promise<unknown> => {
+    const job = this.#newJob({ partition: 0, offset: 0, value: encode(data), headers: {}, delivery: this.attempt, snoozes: this.snoozes, lease: "" }, queue, client);
+    const running = call(job);
+    this.#recordFollowUps(queue, await job.run(() => running));
     return running;
   };
 }

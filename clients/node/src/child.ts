@@ -104,6 +104,10 @@ async function main(): Promise<void> {
     flush();
   });
   const service = await load();
+  await service.hooks.start().catch((error: unknown) => {
+    crash = `failed in an onProcessStart hook: ${inspect(error)}`;
+    process.exit(1);
+  });
   const orders = new Socket({ fd: 3, writable: false });
   readLines<Order>(orders, (lines) => {
     for (const order of lines) {
@@ -120,7 +124,7 @@ async function main(): Promise<void> {
     }
     while (lanes < concurrency && queued.length > 0) void runJobs(service);
   });
-  orders.on("end", () => (isExiting ? void flushSpans().finally(() => process.exit(0)) : killFamily(process.pid)));
+  orders.on("end", () => (isExiting ? void service.hooks.stop(console.error).then(flushSpans).finally(() => process.exit(0)) : killFamily(process.pid)));
   report(["ready", service.manifest]);
   flush();
 }

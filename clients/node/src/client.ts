@@ -6,6 +6,7 @@ import type { Codec } from "./codec.js";
 import { GatewayError, explained, ignoring } from "./errors.js";
 import { type Address, type Call, Gateway } from "./gateway.js";
 import type { RunningJob } from "./job.js";
+import type { Performer } from "./local.js";
 import type { Sent } from "./results.js";
 import { type Headers, traceHeaders } from "./trace.js";
 import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, asId, asText, encode, epochMs, isDate, milliseconds, rejectOptions, takeBatch } from "./values.js";
@@ -21,6 +22,8 @@ export const testServer = { emptied: 0 };
 /** The capture of a unit test, which takes the place of every gateway. */
 export const capturing: { connection?: ReturnType<typeof connect>; codecs: Map<string, Codec>; run?: Runner; recordRows?: (queue: string, rows: NewMessage[]) => void } =
   { codecs: new Map() };
+/** What runs each task that was sent during a capture. */
+export const capturedApps = new Map<string | undefined, Performer | undefined>();
 type Runner = (client: Client, queue: string, data: unknown, call: (job: RunningJob) => Promise<unknown>) => Promise<unknown>;
 
 export interface QueueOptions {

@@ -3,12 +3,14 @@
 // drmq-tasks-node, the supervised worker. This process holds the leases, and its children run the tasks.
 import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
+import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
-import { selectSources } from "./app.js";
-import { Interrupted } from "./errors.js";
+import { SERVICE, findApp, selectSources } from "./app.js";
+import { DrmqError, Interrupted } from "./errors.js";
 import { LOADING, STOPPING, type State, answerProbes, notifySystemd } from "./health.js";
 import { parseOrder, runOrder, superviseForwarder } from "./outbox-command.js";
 import { Pool } from "./pool.js";
+import { declareSchedules, reconcile } from "./schedules.js";
 import { milliseconds, printable } from "./values.js";
 import { LEASE_RANGE, Worker } from "./worker.js";
 
@@ -28,6 +30,7 @@ Runs the tasks of the App that FILE exports, in child processes.
   --log-jobs           log each finished job with its duration
   --outbox VERB [ROW]  run no tasks, but create, list or forward the outbox, or retry or drop its rows;
                        list exits with 1 if rows have failed or are late
+  --prune-schedules    run no tasks, but declare the App's schedules, and remove those that its code no longer has
   -h, --help           show this help
 
 The gateway is that of the App, or else DRMQ_URL, with DRMQ_TOKEN or DRMQ_TOKEN_FILE, and DRMQ_CA.
@@ -58,10 +61,12 @@ function parse() {
     allowPositionals: true,
     options: {
       processes: text, concurrency: text, queues: text, "max-jobs": text, "max-memory": text, lease: text, "stop-timeout": text,
-      prefetch: text, outbox: text, health: text, "log-jobs": { type: "boolean" }, help: { type: "boolean", short: "h" },
+      prefetch: text, outbox: text, health: text, "log-jobs": { type: "boolean" }, "prune-schedules": { type: "boolean" }, help: { type: "boolean", short: "h" },
     },
   });
   if (values.help) return undefined;
+  if (values["prune-schedules"] && (values.queues ?? values.outbox) !== undefined)
+    throw new TypeError("--prune-schedules applies to the whole App, and takes neither --queues nor --outbox");
   const health = values.health === undefined ? undefined : address(values.health);
   if (values.outbox !== undefined && positionals.length > 0) return { ...parseOrder(resolve(positionals[0]), values.outbox, positionals.slice(1)), health };
   if (positionals.length !== 1) throw new TypeError("Name one file that exports an App");
@@ -75,6 +80,7 @@ function parse() {
     lease: milliseconds("--lease", values.lease ?? "30s", ...LEASE_RANGE),
     stopTimeout: milliseconds("--stop-timeout", values["stop-timeout"] ?? "25s"),
     health,
+    prunes: !!values["prune-schedules"],
     logsJobs: !!values["log-jobs"],
     prefetch: count("prefetch", values.prefetch ?? "8000", 0),
   };
@@ -107,11 +113,19 @@ async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, ...op
     log(`Running the tasks of ${sources.map((source) => source.name).join(", ")} in ${options.processes} processes`);
     worker = new Worker(manifest.address, sources, pool, { lease, stopTimeout, prefetch, signal: stop.signal, log });
     Object.assign(worker, { isSignalled: false, isWatched, logsJobs });
+    void declareSchedules(manifest.schedules, manifest.address, sources, stop.signal, log);
     const forwarding = manifest.hasOutbox && superviseForwarder(options.file, stop.signal, log);
     await worker.run().finally(() => (stop.abort(), forwarding));
   } finally {
     await pool.close();
   }
+}
+
+async function pruneSchedules(file: string): Promise<number> {
+  const service = findApp(await import(pathToFileURL(file).href))?.[SERVICE]();
+  if (!service?.manifest.schedules.app) throw new DrmqError(`${file} exports no App with a name, which marks its schedules`);
+  selectSources(service.manifest.sources); // this fails if the tasks have not been imported
+  return (await reconcile(service.manifest.schedules, service.client, true, log)) ? 0 : 1;
 }
 
 async function main(): Promise<number> {
@@ -125,6 +139,7 @@ async function main(): Promise<number> {
   }
   // The application's pool would keep the process running.
   if (options && "verb" in options) process.exit(await runOrder(options, log).catch((error: unknown) => (log(`${error}`), 1)));
+  if (options?.prunes) process.exit(await pruneSchedules(options.file).catch((error: unknown) => (log(`Cannot prune the schedules: ${error}`), 1)));
   try {
     if (options) await supervise(options);
     else console.log(HELP);

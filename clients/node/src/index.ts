@@ -8,7 +8,9 @@ export type { NewJob, QueueOptions, ScheduleOptions, SendOptions } from "./clien
 export { DeadJob } from "./dead.js";
 export type { DeadCallback } from "./dead.js";
 export { DrmqError, GatewayError, Interrupted, JobExpired, JobFailed, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry, Snooze, SoftTimeout } from "./errors.js";
+export type { AroundJob } from "./hooks.js";
 export type { Job, Progress, RetryOptions } from "./job.js";
+export type { FailedJob, QueueCounts } from "./monitor.js";
 export type { Connection, OutboxPool } from "./outbox.js";
 export { Queue } from "./queue.js";
 export type { Handler, WorkOptions } from "./queue.js";

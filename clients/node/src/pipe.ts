@@ -3,12 +3,13 @@
 import type { Readable } from "node:stream";
 import type { Address } from "./gateway.js";
 import type { Message, Outcome, Policy } from "./job.js";
+import type { Schedules } from "./schedules.js";
 import type { Source } from "./worker.js";
 
 /** `maxMemory` is in bytes, or 0 for no limit. */
 export type ChildOptions = { file: string; concurrency: number; maxMemory: number };
 /** Describes the application to the parent, which never loads it. */
-export type Manifest = { address: Address; hasOutbox: boolean; sources: Source[]; tasks: [string, Policy][] };
+export type Manifest = { address: Address; hasOutbox: boolean; schedules: Schedules; sources: Source[]; tasks: [string, Policy][] };
 /** From the parent, on descriptor 3. A job gets a new ticket each time it is sent to a child. */
 export type Order =
   | { jobs: [ticket: number, queue: string, message: Message, startBy: number][] }

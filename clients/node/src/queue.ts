@@ -3,6 +3,7 @@
 import { Client, type NewJob, type QueueOptions, type ScheduleOptions, type SendOptions } from "./client.js";
 import { CLIENT, type Job, type RetryOptions, type RunningJob, policyOf } from "./job.js";
 import { workHere } from "./local.js";
+import { type FailedJob, type QueueCounts, counts, failed, ping } from "./monitor.js";
 import { type SentJob, jobName, sentJob } from "./results.js";
 import { traced } from "./trace.js";
 import { type Limits, type QueueLimits, limitsOf } from "./values.js";
@@ -56,6 +57,21 @@ export class Queue<Data = unknown, Result = unknown> {
   /** Removes a schedule of this queue, if it exists. */
   unschedule(name: string): Promise<void> {
     return this.#client.unschedule(this.name, name);
+  }
+
+  /** Returns the number of jobs in each state, for the group of the workers. */
+  counts(): Promise<QueueCounts> {
+    return counts(this.#client, this.name);
+  }
+
+  /** Returns the oldest dead letters that have been neither retried nor deleted. The default limit is 100. */
+  failed(options: { limit?: number } = {}): Promise<FailedJob<Data>[]> {
+    return failed(this.#client, this.name, options);
+  }
+
+  /** Returns true if a gateway accepts the token and can serve requests. Otherwise it throws GatewayError. */
+  ping(): Promise<true> {
+    return ping(this.#client);
   }
 
   /** Runs the handler for each job. It resolves after SIGTERM, SIGINT or `options.signal`, once the running jobs are finished. */

@@ -2,11 +2,12 @@
 // Sends the jobs of one task: singly, after the current job, or as a batch.
 import { randomUUID } from "node:crypto";
 import { type BatchSummary, STARTER, type SentBatch, outboxBatch, postBatch, prepareBatch, sentBatch } from "./batch.js";
-import { type Client, type NewJob, type NewMessage, type ScheduleOptions, type SendOptions, capturing } from "./client.js";
+import { type Client, type NewJob, type NewMessage, type ScheduleOptions, type SendOptions, capturedApps, capturing } from "./client.js";
 import type { Codec } from "./codec.js";
 import { TEMPLATE, type Template } from "./dead.js";
 import { GatewayError } from "./errors.js";
 import type { RunningJob } from "./job.js";
+import type { Performer } from "./local.js";
 import { type Connection, type OutboxPool, hasRow, insertRows } from "./outbox.js";
 import { type SentJob, checkId, isPosition, jobName, otherTask, sentJob } from "./results.js";
 import { type Headers, traceHeaders, traced } from "./trace.js";
@@ -18,6 +19,7 @@ const NO_CONNECTION = "Chains, callbacks and schedules take no connection. Send 
 
 /** The parts of an App that its tasks use. */
 type Owner = { client: Client; outbox?: OutboxPool; codec: Codec; hooks: ((headers: Headers, task: string) => void)[]; running: () => RunningJob; idsPerTask: boolean;
+  queues: string[]; performer: () => Performer | undefined;
   call: (name: string, args: unknown[], data: () => object, isKept: boolean) => Promise<unknown> };
 /** The argument of a task that can be called with exactly one. */
 type Item<Args extends unknown[]> = [Args[0]] extends Args ? Args[0] : never;
@@ -26,6 +28,8 @@ type Rest<Args extends unknown[]> = Args extends [unknown, ...infer Others] ? Ot
 export type Callback = { readonly name: string; send: (summary: BatchSummary) => unknown };
 
 export interface TaskSendOptions extends SendOptions {
+  /** The task's own queue, or one of the App's `queues`. */
+  queue?: string;
   /** The job is a row of the outbox in this transaction, or in that of this client of pg. */
   connection?: Connection | Transaction;
 }
@@ -50,9 +54,11 @@ export class Task<Args extends unknown[], Result> {
   }
 
   /** Returns the task with other options for sending, as in `welcome.options({ delay: "1h" }).send(42)`. */
-  options(options: TaskSendOptions): Task<Args, Result> {
+  options(given: TaskSendOptions): Task<Args, Result> {
+    const { queue = this.queue, ...options } = given;
+    if (!this.#owner.queues.includes(queue)) throw new TypeError(`Queue ${encode(queue)} is not declared for task ${this.name}. Add it to new App({ queues })`);
     const headers = { ...this.#options.headers, ...options.headers };
-    return new Task(this.#owner, this.name, this.queue, { ...this.#options, ...options, headers }, this.#bound);
+    return new Task(this.#owner, this.name, queue, { ...this.#options, ...options, headers }, this.#bound);
   }
 
   /** Fixes the arguments after the first, which is then an item of a batch, or its summary. */
@@ -176,7 +182,10 @@ export class Task<Args extends unknown[], Result> {
 
   #data(first: readonly unknown[]): object {
     if (!Array.isArray(first)) throw new TypeError("The arguments of each job must be an array");
-    if (capturing.connection) capturing.codecs.set(this.name, this.#owner.codec);
+    if (capturing.connection) {
+      capturing.codecs.set(this.name, this.#owner.codec);
+      capturedApps.set(this.name, this.#owner.performer());
+    }
     const args = [...first, ...this.#bound];
     // JSON turns undefined into null, which would not select a parameter's default.
     while (args.length > 0 && args.at(-1) === undefined) args.pop();

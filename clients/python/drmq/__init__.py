@@ -18,12 +18,13 @@ from ._errors import (
     SoftTimeout,
 )
 from ._job import Job, current_job
+from ._monitor import FailedJob, QueueCounts
 from ._queue import JobInfo, JobStatus, NewJob, Queue, SentJob
 from ._threads import call_async
 from ._worker import Worker
 
 __all__ = [
-    "App", "Batch", "DeadJob", "Error", "GatewayError", "Job", "JobExpired", "JobFailed", "JobInfo", "JobNotFound",
-    "JobStatus", "NewJob", "NoResult", "PermanentFailure", "Queue", "ResultTimeout", "Retry", "SentJob", "SentTask",
-    "Snooze", "SoftTimeout", "Task", "Worker", "call_async", "current_job",
+    "App", "Batch", "DeadJob", "Error", "FailedJob", "GatewayError", "Job", "JobExpired", "JobFailed", "JobInfo",
+    "JobNotFound", "JobStatus", "NewJob", "NoResult", "PermanentFailure", "Queue", "QueueCounts", "ResultTimeout",
+    "Retry", "SentJob", "SentTask", "Snooze", "SoftTimeout", "Task", "Worker", "call_async", "current_job",
 ]

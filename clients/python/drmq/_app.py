@@ -9,13 +9,13 @@ import os
 import sys
 import time
 import uuid
-from collections.abc import Callable, Container, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Container, Coroutine, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
-from . import _batch, _loop, _orm, _outbox, _sqlalchemy, _threads, _trace
+from . import _batch, _hooks, _loop, _orm, _outbox, _sqlalchemy, _threads, _trace
 from ._batch import STARTER, Batch, OutboxBatch
 from ._codec import Codec
 from ._dead import DeadJob, OnDead
@@ -27,6 +27,7 @@ from ._log import log
 from ._models import InvalidValue, Parameters, Typed
 from ._outbox_table import connector
 from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
+from ._schedules import Schedules
 from ._signature import signature_of, suits_decorator
 from ._soft_timeout import limited
 from ._values import KEEP_MS_MAX, SUMMARY_HEADER, Duration, Id, Limits, Rate, as_text, encode, limits_of, milliseconds
@@ -44,6 +45,8 @@ R = TypeVar("R")
 T = TypeVar("T")
 BeforeJob = TypeVar("BeforeJob", bound=Callable[[Job], object])
 AfterJob = TypeVar("AfterJob", bound=Callable[[Job, BaseException | None], object])
+AroundJob = TypeVar("AroundJob", bound=Callable[[Job], Iterator[object] | AsyncIterator[object]])
+ProcessHook = TypeVar("ProcessHook", bound=Callable[[], object])
 BeforeSend = TypeVar("BeforeSend", bound=Callable[[str, dict[str, str]], object])
 Callback = Callable[[Batch[R]], object]
 DeadCallback = TypeVar("DeadCallback", bound=Callable[[DeadJob], object])
@@ -181,12 +184,13 @@ class Task(Generic[P, R]):
         priority: int | None = None, keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
         until_finished: bool | None = None, start_at: datetime | None = None,
         expires: Duration | datetime | None = None, connection: object = None, replace: bool | None = None,
-        max_wait: Duration | None = None,
+        max_wait: Duration | None = None, queue: str | None = None,
     ) -> "Task[P, R]":
         """Returns a copy that sends with these options of `Queue.send`.
 
         With a `connection` of SQLAlchemy, psycopg, asyncpg or Django, the job is an outbox row in its transaction.
         `connection=False` sends it at once, also if Django has the option "outbox": "all".
+        `queue` must be the task's own, or be listed in `App(queues=...)`.
         """
         given = dict(
             id=self._own_id(id), key=key, delay=delay, priority=priority, keep_result=keep_result,
@@ -194,6 +198,10 @@ class Task(Generic[P, R]):
             replace=replace, max_wait=max_wait,
         )
         task = copy.copy(self)
+        if queue is not None:
+            if queue not in self.app._queues_of(self.app.tasks.get(self.name, self)):
+                raise ValueError(f"Queue {queue!r} is not declared for task {self.name}. Add it to App(queues=[...])")
+            task.queue = queue
         task._options = self._options | {name: value for name, value in given.items() if value is not None}
         return task
 
@@ -315,13 +323,16 @@ class Task(Generic[P, R]):
             return None
         return f"{self.name}:{id}" if self.app._ids_per_task and id != "" else as_text(id)
 
+    def _check_arguments(self, args: Sequence[Any], kwargs: dict[str, Any]) -> None:
+        try:
+            self._signature.bind(*args, **kwargs)
+        except TypeError as error:
+            if not suits_decorator(self.function, args, kwargs):
+                raise TypeError(f"Wrong arguments for task {self.name}: {error}") from None
+
     def _data(self, args: Sequence[Any], kwargs: dict[str, Any], before: Sequence[None] = ()) -> dict[str, Any]:
         args, kwargs = [*args, *self._bound[0]], kwargs | self._bound[1]
-        try:
-            self._signature.bind(*before, *args, **kwargs)
-        except TypeError as error:
-            if not suits_decorator(self.function, [*before, *args], kwargs):
-                raise TypeError(f"Wrong arguments for task {self.name}: {error}") from None
+        self._check_arguments([*before, *args], kwargs)
         if Capturing.gateway:
             Capturing.gateway.tasks[self.name] = self
         args, kwargs = self._parameters.pack(args, kwargs, len(before))
@@ -382,6 +393,8 @@ class Task(Generic[P, R]):
         return self.app._in_outbox(replace(self.job("0:0"), _task=self.name), new, ids), statements
 
     def _send_options(self) -> dict[str, Any]:
+        if Capturing.gateway:
+            Capturing.gateway._apps[self.name] = self.app
         headers = dict(self._options.get("headers", {}))
         for hook in self.app._before_send:
             _loop.finish_in_sender(hook(self.name, headers))
@@ -455,6 +468,7 @@ class App:
     With `ids_per_task`, each id is stored as TASK:ID, so that different tasks can use the same one.
     `outbox` is the connection string of a PostgreSQL database whose table drmq_outbox the workers forward.
     With `convert_dicts=False`, a value that was sent as a dict stays one, even if it is annotated as a model.
+    `name` marks the schedules of its tasks. Workers serve `queues` for all tasks, which select one with `options`.
     """
 
     _follows_transactions = False
@@ -463,7 +477,12 @@ class App:
         self, *, url: str | Sequence[str] | None = None, token: str | None = None, group: str | None = None,
         timeout: Duration = 30, ca: str | None = None, token_file: str | os.PathLike[str] | None = None,
         ids_per_task: bool = False, outbox: str | None = None, convert_dicts: bool | None = None,
+        name: str | None = None, queues: Iterable[str] = (),
     ) -> None:
+        self._shared_queues = list(queues)
+        if isinstance(queues, str) or not all(map(_outbox.is_queue_name, self._shared_queues)):
+            raise ValueError(f"queues must be a list of names of queues, not {queues!r}")
+        self.name, self._schedules, self._process_hooks = name, Schedules(name, group), _hooks.ProcessHooks()
         self._outbox = None if outbox is None else connector(outbox)
         self._ids_per_task = ids_per_task
         self.tasks: dict[str, Task[..., Any]] = {}
@@ -476,7 +495,10 @@ class App:
         self._on_dead = OnDead(self)
         self._policy = Policy.parse(ATTEMPTS, BACKOFF, TIMEOUT, None)  # for a job whose task is unknown
         self._before_job: list[Callable[[Job], object]] = []
-        self._after_job: list[Callable[[Job, BaseException | None], object]] = [lambda *_: _orm.close_old()]
+        self._after_job: list[Callable[[Job, BaseException | None], object]] = [
+            lambda *_: Capturing.gateway or _orm.close_old()  # a unit test keeps its connection and its transaction
+        ]
+        self._around_job: list[_hooks.Around] = []
         self._before_send: list[Callable[[str, dict[str, str]], object]] = []
 
     @overload
@@ -491,6 +513,7 @@ class App:
         delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
         priority: int = 0, expires: Duration | None = None, soft_timeout: Duration | None = None,
         on_dead: Callable[[DeadJob], object] | None = None,
+        cron: str | None = None, zone: str | None = None, every: Duration | None = None, no_overlap: bool = False,
     ) -> Decorator: ...
 
     def task(
@@ -499,10 +522,15 @@ class App:
         delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
         priority: int = 0, expires: Duration | None = None, soft_timeout: Duration | None = None,
         on_dead: Callable[[DeadJob], object] | None = None,
+        cron: str | None = None, zone: str | None = None, every: Duration | None = None, no_overlap: bool = False,
     ) -> Any:
-        """A decorator that makes a plain or an async function a task."""
+        """A decorator that makes a plain or an async function a task.
+
+        With `cron` or `every`, workers declare a schedule for it; see `Queue.schedule`. The app then needs a name.
+        """
         policy = Policy.parse(attempts, backoff, timeout, delays, soft_timeout)
         message_of(NewJob(None, keep_result=keep_result, expires=expires))
+        timing = self._schedules.timing(cron, zone, every, no_overlap)
 
         def register(function: Callable[..., Any]) -> Task[..., Any]:
             options = {"keep_result": keep_result, "priority": priority, "expires": expires}
@@ -511,6 +539,12 @@ class App:
                 raise ValueError(f"The task name {task.name!r} is already used by {name_of(other.function)}")
             if on_dead is not None:
                 self._on_dead.set(task.name, on_dead)
+            if timing:
+                try:
+                    task._check_arguments((), {})
+                except TypeError as error:
+                    raise TypeError(f"A scheduled task is called without arguments. {error}") from None
+                self._schedules.add(task.name, queue, options | timing)
             self.tasks[task.name] = task
             return task
 
@@ -538,6 +572,21 @@ class App:
         self._after_job.insert(0, hook)
         return hook
 
+    def around_job(self, hook: AroundJob) -> AroundJob:
+        """The hook is a plain or an async generator. The handler runs at its `yield`, which raises its errors."""
+        self._around_job.append(_hooks.around(hook))
+        return hook
+
+    def on_process_start(self, hook: ProcessHook) -> ProcessHook:
+        """The hook runs in each child of a worker, before any job. If it raises, the app has failed to load."""
+        self._process_hooks.on_start.append(hook)
+        return hook
+
+    def on_process_stop(self, hook: ProcessHook) -> ProcessHook:
+        """The hook runs when a child stops or is replaced, unless it is killed. If it raises, that is only logged."""
+        self._process_hooks.on_stop.append(hook)
+        return hook
+
     def before_send(self, hook: BeforeSend) -> BeforeSend:
         """The hook gets the task's name and the headers, which it may change."""
         self._before_send.append(hook)
@@ -554,23 +603,32 @@ class App:
             self._queues[name] = queue
         return self._queues[name]
 
+    def ping(self) -> bool:
+        """Returns True if a gateway accepts the token and can serve requests. Otherwise it raises GatewayError."""
+        return self.queue("tasks").ping()
+
     def worker(
         self, *queues: str, concurrency: int = 1, lease: Duration = 30, prefetch: int = 8000,
         stop_timeout: Duration | None = 25,
     ) -> Worker:
         """Returns a worker that runs tasks in threads of this process, mainly for tests. Otherwise use drmq-tasks."""
-        for name in queues or {task.queue for task in self.tasks.values()}:
+        for name in queues or {name for task in self.tasks.values() for name in self._queues_of(task)}:
             if name in self._known_queues():
                 self.queue(name)._serve()  # a send can come before the worker's thread has started
         source = functools.partial(self._source, queues)
         worker = TaskWorker(source, self._run, self._policy, concurrency, lease, prefetch, stop_timeout)
         worker._forwarder = Forwarder(self._outbox, self.queue) if self._outbox else None
+        worker._schedules, worker._process_hooks = self._schedules, self._process_hooks
         return worker
+
+    def _queues_of(self, task: Task[..., Any]) -> list[str]:
+        return [task.queue, *self._shared_queues]
 
     def _source(self, queues: Sequence[str]) -> Source:
         attempts: dict[str, int | None] = {}
         for task in self.tasks.values():
-            attempts[task.queue] = max(attempts.get(task.queue) or ATTEMPTS, task._policy.attempts or 0)
+            for name in self._queues_of(task):
+                attempts[name] = max(attempts.get(name) or ATTEMPTS, task._policy.attempts or 0)
         if not attempts:
             raise ValueError("The app has no tasks. Import their modules in the module that the worker loads")
         if unknown := set(queues) - attempts.keys():
@@ -579,7 +637,8 @@ class App:
         served = {name: attempts[name] for name in queues or attempts}
         for name in served:
             self.queue(name)._serve()
-        fewest = min(task._policy.attempts or ATTEMPTS for task in self.tasks.values() if task.queue in served)
+        tasks = (task for task in self.tasks.values() if served.keys() & self._queues_of(task))
+        fewest = min(task._policy.attempts or ATTEMPTS for task in tasks)
         return Source(queue._gateway, queue.group, served, self._limits_for(served), fewest, self._on_dead.callbacks())
 
     def _limits_for(self, served: Container[str]) -> dict[str, Limits]:
@@ -615,7 +674,7 @@ class App:
         return await _threads.in_thread(function, _threads.DATABASE)
 
     def _known_queues(self) -> Container[str]:
-        return {task.queue for task in self.tasks.values()}
+        return {name for task in self.tasks.values() for name in self._queues_of(task)}
 
     def _starter(self, queue: str, options: dict[str, Any]) -> Task[..., Any]:
         def start(key: str, text: str) -> str:
@@ -684,18 +743,32 @@ class App:
         if is_callback:
             summary = json.loads(job.headers[SUMMARY_HEADER])
             args.insert(0, Batch(self.queue(summary["queue"]), summary, task._parameters.batch.unpack))
-        value = limited(task.function, task._policy.soft_timeout_ms)(*args, **kwargs)
-        return _loop.finish_handler(value, job)
+        handler = limited(task.function, task._policy.soft_timeout_ms)
+        if self._around_job:
+            return _hooks.run_around(self._around_job, job, functools.partial(handler, *args, **kwargs))
+        return _loop.finish_handler(handler(*args, **kwargs), job)
 
 
 class TaskWorker(Worker):
     _forwarder: Forwarder | None
+    _schedules: Schedules
+    _process_hooks: _hooks.ProcessHooks
+
+    def _supervise(self) -> None:
+        if not self._loop and (self._process_hooks.on_start or self._process_hooks.on_stop):
+            _loop.own_loop().move_to_background()  # all jobs must share the loop of the hooks
+            self._loop = _loop.own_loop().loop
+        _loop.this_thread.borrowed = self._loop
+        super()._supervise()
 
     def _hold_leases(self, stall_seconds: float) -> None:
+        self._process_hooks.start()
+        self._spawn(self._schedules.declare, self._source, self._stopping)
         thread = self._spawn(self._forwarder.run, self._stopping) if self._forwarder else None
         super()._hold_leases(stall_seconds)
         if thread:
             thread.join(5)
+        self._process_hooks.stop()
 
     def _call(self, job: Job) -> None:
         self._handler(job)

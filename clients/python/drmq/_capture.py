@@ -1,19 +1,25 @@
 # SPDX-License-Identifier: Apache-2.0
 """For unit tests: takes the place of the gateway, so that all the checks of a real send still apply."""
 
+import asyncio
 import contextlib
+import importlib
 import inspect
 import json
+import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, TypeVar
 from urllib.parse import unquote
 
-from ._app import Task
+from . import _loop, _threads
+from ._app import App, Task
+from ._backlog import Backlog, Entry
 from ._batch import Batch
-from ._errors import Error, GatewayError, JobFailed
+from ._errors import Error, GatewayError, JobFailed, PermanentFailure, Snooze
 from ._job import Job, TaskJob, current
 from ._queue import Capturing, Queue
+from ._reason import headline
 from ._values import KEEP_HEADER, encode
 
 T = TypeVar("T")
@@ -50,6 +56,7 @@ class Capture:
     """In its `with` block nothing is sent, and calling a task runs it as a job, with its values passed through JSON.
 
     `jobs` lists what would have been sent, and `progress` the reports. A task that raises chains nothing.
+    `run` runs the recorded jobs, and `errors` then has the last error of each one that has failed.
     """
 
     url = "capture"
@@ -59,7 +66,10 @@ class Capture:
         self.progress: list[dict[str, Any]] = []
         self.attempt, self.snoozes = 1, 0  # of the tasks that are called
         self.tasks: dict[str, Task[..., Any]] = {}
+        self.errors: list[Exception] = []
         self._parts: list[list[dict[str, Any]]] = []
+        self._apps: dict[str | None, App] = {}  # by task
+        self._backlog = Backlog()
 
     def __enter__(self) -> "Capture":
         self._outer, Capturing.gateway = Capturing.gateway, self
@@ -72,7 +82,71 @@ class Capture:
         """Returns a batch that has ended with these results and errors, as the argument for a callback."""
         return EndedBatch(list(outcomes))
 
-    def record(self, how: str, queue: str, messages: Iterable[dict[str, Any]]) -> None:
+    def run(self, *, retry: bool = False, limit: int = 10_000) -> list[CapturedJob]:
+        """Runs the recorded tasks and all that follow from them, without delays. Returns the job of each attempt.
+
+        It raises the first error of a task, which ends that job. With `retry`, a job uses all of its attempts instead.
+        """
+        if Capturing.gateway is not self:
+            raise Error("A Capture can run jobs only inside its with block")
+        if asyncio._get_running_loop():
+            raise Error("In a coroutine, use await capture.run_async()")
+        ran: list[CapturedJob] = []
+        self._notice_clear()
+        while self._backlog.waiting:
+            if len(ran) >= limit:
+                raise Error(f"Task {self._backlog.waiting[0].job.task} is still waiting after {limit} attempts in all")
+            if app := self._apps.get((entry := self._backlog.waiting.popleft()).job.task):
+                ran.append(entry.job)
+                self._attempt(app, entry, retry)
+        return ran
+
+    async def run_async(self, *, retry: bool = False, limit: int = 10_000) -> list[CapturedJob]:
+        """Like `run`. Async tasks run on the caller's event loop, and others in a thread."""
+        loop = asyncio.get_running_loop()
+
+        def run() -> list[CapturedJob]:
+            _loop.this_thread.borrowed = loop
+            try:
+                return self.run(retry=retry, limit=limit)
+            finally:
+                _loop.this_thread.borrowed = None
+
+        if "django.db" in sys.modules:  # the test's transaction belongs to the ORM's thread
+            return list(await importlib.import_module("asgiref.sync").sync_to_async(run)())
+        return await _threads.call_async(run)
+
+    def _attempt(self, app: App, entry: Entry, retry: bool) -> None:
+        token = current.set(job := CapturingJob(entry.job.queue, entry.message()))
+        try:
+            app._run(job)
+        except Snooze:
+            entry.snoozes += 1
+            self._backlog.waiting.append(entry)
+        except Exception as error:
+            if retry and not isinstance(error, PermanentFailure) and entry.attempt < (job._policy.attempts or 1):
+                entry.attempt += 1
+                self._backlog.waiting.append(entry)
+                return
+            self.errors.append(error)
+            self._backlog.fail(entry, headline(error))
+            if not retry:
+                raise
+        else:
+            self._record_follow_ups(job)
+            self._backlog.succeed(entry, job._result)
+        finally:
+            job._is_finished = True
+            current.reset(token)
+
+    def _notice_clear(self) -> None:
+        """A test may clear `jobs` to discard what its set-up has sent."""
+        if not self.jobs:
+            self._backlog = Backlog()
+
+    def record(self, how: str, queue: str, messages: Iterable[dict[str, Any]]) -> list[Entry]:
+        self._notice_clear()
+        entries = []
         for message in messages:
             data = json.loads(message["value"])
             name = data.get("task") if isinstance(data, dict) else None
@@ -82,13 +156,24 @@ class Capture:
                 args, kwargs = data.get("args", []), data.get("kwargs", {})
             options = {key: value for key, value in message.items() if key not in ("value", "topic")}
             self.jobs.append(CapturedJob(how, message.get("topic", queue), name, args, kwargs, data, options))
+            entries.append(Entry(self.jobs[-1], len(self.jobs) - 1))
+            if how not in ("schedule", "batch", "then", "on_failure") and isinstance(name, str):
+                self._backlog.add(entries[-1])
+        return entries
+
+    def _record_follow_ups(self, job: Job) -> None:
+        for kind, texts in (job._chained or {}).items():
+            for item in map(json.loads, texts):
+                self.record("chain", "", [item]) if kind == "jobs" else self._record_batch(item["topic"], item)
 
     def _record_batch(self, queue: str, batch: dict[str, Any]) -> int:
         jobs = [job for part in batch.get("parts", []) for job in self._parts[part]] + batch.get("jobs", [])
         keep = {"keep_ms": batch["keep_ms"]} if "keep_ms" in batch else {}
-        self.record("batch", queue, (job | keep for job in jobs))
+        id, callbacks = f"0:{len(self.jobs)}", []
+        entries = self.record("batch", queue, (job | keep for job in jobs))
         for role in "then", "on_failure":
-            self.record(role, queue, [batch[role]] if role in batch else [])
+            callbacks += self.record(role, queue, [batch[role]] if role in batch else [])
+        self._backlog.add_batch(id, queue, entries, callbacks)
         return len(jobs)
 
     def retry(self, method: str, path: str, body: str = "", **_: object) -> dict[str, Any]:
@@ -104,10 +189,12 @@ class Capture:
             return {"part": len(self._parts) - 1}
         if (method, route) == ("POST", "batches"):
             return {"batch": f"0:{first}", "total": self._record_batch(queue, request)}
+        if response := self._backlog.response(route):
+            return response
         if method == "PUT":
             self.record("schedule", queue, [request | {"name": unquote(path.rpartition("/")[2])}])
         elif route:  # Django's back end recognizes a cluster with job ids by this field
-            text = "A Capture runs no jobs, so it has no results or states. Use a TemporaryNode for that"
+            text = "A Capture runs no jobs before run(), and then has only their results. Use a TemporaryNode for more"
             raise GatewayError(text, 404, {"complete_ms": 0})
         return {}
 
@@ -122,9 +209,7 @@ class Capture:
 
         def finish(result: object) -> object:
             job._keep(result, task._result.pack)
-            for kind, texts in (job._chained or {}).items():
-                for item in map(json.loads, texts):
-                    self.record("chain", "", [item]) if kind == "jobs" else self._record_batch(item["topic"], item)
+            self._record_follow_ups(job)
             return task._result.unpack(json.loads(json.loads(job._result)["value"])) if job._result else result
 
         async def finish_async(awaitable: Any) -> object:

@@ -199,19 +199,23 @@ def main(fd: int, board_fd: int, index: int, times_fd: int) -> None:
     os.close(times_fd)
     os.close(board_fd)
     detach(parent)
-    with contextlib.suppress(EOFError, ConnectionError):  # the parent has no more jobs for this child
+    # These errors mean that the parent has no more jobs for this child.
+    with contextlib.ExitStack() as at_end, contextlib.suppress(EOFError, ConnectionError):
         target, queues, max_memory, concurrency = parent.connection.recv()
         try:
             app = load(target)
             gateway, *source = app._source(queues)
+            app._process_hooks.start()
         except BaseException as error:
             parent.send("error", "".join(traceback.format_exception(error)).rstrip())
             return
         log_to_stderr()
+        at_end.callback(app._process_hooks.stop)
         # The parent cannot load the app's exception classes, and does not need them.
         policies = {name: task._policy._replace(delays_ms={}) for name, task in app.tasks.items()}
         default = app._policy._replace(delays_ms={})
-        parent.send("ready", (gateway.url, gateway.token, gateway.ca), *source, policies, default, bool(app._outbox))
+        address = gateway.url, gateway.token, gateway.ca
+        parent.send("ready", app._schedules, address, *source, policies, default, bool(app._outbox))
         if concurrency > 1:
             return run_concurrently(app, parent, concurrency, max_memory)
         while True:

@@ -4,8 +4,11 @@
 import argparse
 import os
 import re
+import sys
 
 from . import _outbox_command
+from ._child import load
+from ._errors import Error
 from ._health import Health
 from ._log import log, log_to_stderr
 from ._sharing import SharingSupervisor
@@ -37,6 +40,20 @@ def address(text: str) -> tuple[str, int]:
     return match[1] or match[2] or "", int(match[3])
 
 
+def prune_schedules(target: str) -> int:
+    sys.path.insert(0, os.getcwd())
+    app = load(target)
+    log_to_stderr()
+    try:
+        if not app._schedules.app:
+            raise Error(f"{target} has no App(name=...), which marks its schedules")
+        app._source(())  # this fails if the tasks have not been imported
+        return 0 if app._schedules.reconcile(app.queue, [], prunes=True) else 1
+    except (Error, ValueError) as error:
+        log.error("Cannot prune the schedules: %s", error)
+        return 1
+
+
 def main() -> int:
     cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     parser = argparse.ArgumentParser(
@@ -59,7 +76,13 @@ def main() -> int:
     option("--log-jobs", action="store_true", help="log each finished job with its duration")
     option("--outbox", metavar=("VERB", "ROW"), nargs="+", help="run no tasks, but create, list or forward the outbox,"
            " or retry or drop its rows; list exits with 1 if rows have failed or are late")
+    option("--prune-schedules", action="store_true", help="run no tasks, but declare the app's schedules, and remove"
+           " those that its code no longer has")
     given = parser.parse_args()
+    if given.prune_schedules:
+        if given.outbox or given.queues:
+            parser.error("--prune-schedules applies to the whole app, and takes neither --queues nor --outbox")
+        return prune_schedules(given.app)
     try:
         outbox = given.outbox and _outbox_command.parse(given.outbox)
         supervisor = (Supervisor if given.concurrency == 1 else SharingSupervisor)(

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, TypeVar, cast
 from urllib.parse import quote
 
-from . import _threads, _trace, _values
+from . import _monitor, _threads, _trace, _values
 from ._errors import Error, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout, explained
 from ._gateway import POLL_SECONDS, Gateway
 from ._job import Backoff, Job, Policy
@@ -475,6 +475,20 @@ class Queue:
         """Removes a schedule of this queue, if it exists."""
         with ignoring(404):
             self._request("DELETE", f"/schedules/{quote(name, safe='')}?topic={quote(self.name, safe='')}")
+
+    def counts(self) -> _monitor.QueueCounts:
+        """Returns the number of jobs in each state, for this queue's group."""
+        return _monitor.counts(self)
+
+    def failed(self, limit: int = 100) -> list[_monitor.FailedJob]:
+        """Returns the oldest dead letters that have been neither retried nor deleted."""
+        return _monitor.failed(self, limit)
+
+    def ping(self) -> bool:
+        """Returns True if a gateway accepts the token and can serve requests. Otherwise it raises GatewayError."""
+        for path in "/health", "/session":
+            self._gateway.retry("GET", path, seconds=0)
+        return True
 
     def worker(
         self, handler: Handler, *, concurrency: int = 1, lease: Duration = 30, attempts: int | None = None,

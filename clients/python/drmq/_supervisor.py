@@ -25,6 +25,7 @@ from ._keeper import LOST, PID, RUNNING, STOP, Board, shared_file
 from ._leases import AHEAD_SECONDS, SPARE_ATTEMPTS, LeaseHolder, Source
 from ._log import log
 from ._outbox_command import supervise_forwarder
+from ._schedules import Schedules
 from ._values import Duration
 
 LIST_SECONDS = 0.01  # a child gets the jobs for this much time at once, and starts none of them after AHEAD_SECONDS
@@ -96,6 +97,8 @@ class Child:
 
 
 class Supervisor(LeaseHolder):
+    _schedules: Schedules
+
     def __init__(
         self, target: str, queues: list[str], processes: int, max_jobs: int, max_memory: int, lease: Duration,
         prefetch: int, stop_timeout: Duration, concurrency: int,
@@ -122,6 +125,7 @@ class Supervisor(LeaseHolder):
                 self._beat()
             if self._is_loaded:
                 log.info("Serving the queues %s; processes: %d", ", ".join(self._source.attempts), self._processes)
+                self._spawn(self._schedules.declare, self._source, self._stopping)
                 if self._has_outbox:
                     threads.append(self._spawn(supervise_forwarder, self._settings[0], self._stopping))
                 self._hold_leases(IDLE_SECONDS)
@@ -188,7 +192,8 @@ class Supervisor(LeaseHolder):
                 return f"the import took longer than {LOAD_SECONDS:g} s"
         if message[0] == "error":
             return str(message[1])
-        _, gateway, *source, task_attempts, callbacks, policies, self._default_policy, self._has_outbox = message
+        self._schedules = message[1]
+        gateway, *source, task_attempts, callbacks, policies, self._default_policy, self._has_outbox = message[2:]
         with self._lock:
             if task_attempts == 1:  # an older cluster would fail the jobs fetched ahead if this process died
                 self._prefetch = 0

@@ -35,7 +35,7 @@ sync_to_async = importlib.import_module("asgiref.sync").sync_to_async
 Status = base.TaskResultStatus
 BaseTaskBackend: Any = backends.BaseTaskBackend
 
-APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts", "ids_per_task"}
+APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts", "ids_per_task", "name"}
 OPTIONS = APP_OPTIONS | {"attempts", "backoff", "delays", "timeout", "keep_result", "database"}
 OPTIONS |= {"limits", "on_dead", "outbox", "send_timeout", "soft_timeout"}
 ID_HEADER, ENQUEUED_HEADER = "django-task-id", "django-enqueued-at"
@@ -124,6 +124,7 @@ class DjangoApp(_app.App):
         self._settings["timeout"] = options.get("send_timeout", SEND_TIMEOUT)
         self._outbox = backend._connect if options.get("outbox") else None
         self._backend, self._has_warned = backend, False
+        self._shared_queues = sorted(backend.queues)
         self._follows_transactions = options.get("outbox") == "all"
         self._policy = Policy.parse(
             options.get("attempts", _app.ATTEMPTS), options.get("backoff", _app.BACKOFF),

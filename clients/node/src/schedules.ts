@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+// The schedules that an App defines with its tasks. Each is named APP.TASK, and has the App's name in a header.
+import { createHash } from "node:crypto";
+import { Client, type ScheduleOptions } from "./client.js";
+import { DrmqError, isRetriable } from "./errors.js";
+import { type Address, backoff } from "./gateway.js";
+import { encode, milliseconds } from "./values.js";
+
+const APP_HEADER = "x-drmq-app";
+const NAME_MAX = 249;
+const PRUNE = "run the worker's command with --prune-schedules";
+
+type Log = (message: string) => void;
+type Wanted = { name: string; queue: string; data: object; options: ScheduleOptions };
+type Stored = { name: string; topic: string; state: string; value?: string; headers?: Record<string, unknown>; no_overlap?: boolean };
+/** It is JSON, because the parent process of drmq-tasks-node gets a copy. */
+export type Schedules = { app?: string; group?: string; wanted: Wanted[] };
+
+export function newSchedules(app: string | undefined, group: string | undefined): Schedules {
+  if (app !== undefined && (typeof app !== "string" || !/^[\w-]{1,64}$/.test(app)))
+    throw new TypeError(`The name of an App must be 1 to 64 letters, digits, dashes or underscores, not ${encode(app)}`);
+  return { app, group, wanted: [] };
+}
+
+/** Does nothing if the options of the task ask for no schedule. */
+export function addSchedule({ app, wanted }: Schedules, task: string, queue: string, options: ScheduleOptions): void {
+  const { cron, zone, every, noOverlap } = options;
+  if (cron === undefined && zone === undefined && every === undefined && !noOverlap) return;
+  if ((cron === undefined) === (every === undefined) || (zone !== undefined && cron === undefined))
+    throw new TypeError("A scheduled task needs either cron, which can have a zone, or every");
+  if ([cron, zone].some((text) => text !== undefined && typeof text !== "string")) throw new TypeError('cron and zone must be strings, such as "0 3 * * *" and "Europe/Berlin"');
+  if (app === undefined) throw new TypeError("A scheduled task needs new App({ name }), which marks the schedules of this App");
+  if (every !== undefined) milliseconds("every", every, 1000);
+  let name = `${app}.${task}`;
+  const valid = name.replace(/[^\w.-]+/g, "-");
+  if (valid !== name || name.length > NAME_MAX) name = `${valid.slice(0, NAME_MAX - 9)}-${createHash("sha256").update(task).digest("hex").slice(0, 8)}`;
+  wanted.push({ name, queue, data: { task, args: [] }, options: { ...options, headers: { [APP_HEADER]: app } } });
+}
+
+/** Declares the schedules of a worker's queues. It waits through an outage, and only logs errors. */
+export async function declareSchedules(schedules: Schedules, address: Address, sources: { name: string }[], signal: AbortSignal, log: Log): Promise<void> {
+  for (let failures = 0; schedules.app && !signal.aborted; await backoff(failures++, signal)) {
+    try {
+      const client = new Client({ ...address, token: address.tokenFile ? undefined : (address.token ?? ""), tokenFile: address.tokenFile || undefined, group: schedules.group, timeout: 0 }, true);
+      for (const { name } of sources) client.served.add(name);
+      return void (await reconcile(schedules, client, false, log));
+    } catch (error) {
+      if (!isRetriable(error)) return log(`Cannot declare the schedules: ${error}`);
+      if (failures === 0) log(`Cannot declare the schedules yet, and will try again: ${error}`);
+    }
+  }
+}
+
+/** Returns whether all succeeded. Workers never prune, because they may be older than a schedule. */
+export async function reconcile({ app, wanted }: Schedules, client: Client, prunes: boolean, log: Log): Promise<boolean> {
+  const { schedules: stored } = await client.request<{ schedules: Stored[] }>({ method: "GET", path: "/schedules" });
+  const owns = (row: Stored) => row.headers?.[APP_HEADER] === app && row.name.startsWith(`${app}.`);
+  let isComplete = true;
+  const complain = (verb: string, name: string) => (error: Error) => {
+    if (isRetriable(error)) throw error;
+    log(`Cannot ${verb} schedule ${name}: ${error.message}`);
+    isComplete = false;
+  };
+
+  async function store({ name, queue, data, options }: Wanted): Promise<void> {
+    const old = stored.find((row) => row.name === name);
+    if (old && !owns(old) && old.value !== encode(data)) throw new DrmqError(`The name is used by another schedule, of queue ${old.topic}`);
+    const isMoved = old && old.topic !== queue;
+    if (isMoved) {
+      if (!prunes) throw new DrmqError(`It still uses queue ${old.topic}. To move it, ${PRUNE}`);
+      await client.createNow(queue, client.timeout);
+      await client.unschedule(old.topic, name);
+    }
+    const noOverlap = options.noOverlap || old?.no_overlap ? !!options.noOverlap : undefined; // an older gateway rejects the field
+    await client.schedule(queue, name, data, { ...options, noOverlap });
+    if (isMoved && old.state === "paused") await client.request({ method: "POST", path: `/schedules/${name}/pause` });
+  }
+
+  for (const schedule of wanted) if (client.served.has(schedule.queue)) await store(schedule).catch(complain("declare", schedule.name));
+  const isDeclared = isComplete;
+  for (const { name, topic } of stored.filter((row) => owns(row) && !wanted.some((schedule) => schedule.name === row.name))) {
+    if (!prunes) log(`Schedule ${name} is no longer in the code. To remove it, ${PRUNE}`);
+    else if (!isDeclared) log(`Schedule ${name} is kept until all others can be declared`); // its task may have been renamed
+    else await client.unschedule(topic, name).then(() => log(`Removed schedule ${name}`), complain("remove", name));
+  }
+  return isComplete;
+}

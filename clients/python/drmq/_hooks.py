@@ -1,0 +1,65 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The hooks around each job, and those for the start and the end of a process."""
+
+import contextlib
+import inspect
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from . import _loop
+from ._job import Job
+from ._log import log
+
+Around = Callable[[Job], contextlib.AbstractContextManager[object]]
+
+
+class AsyncAround:
+    """Enters and leaves an async hook on the event loop, while the job's thread waits."""
+
+    def __init__(self, manager: contextlib.AbstractAsyncContextManager[object], job: Job) -> None:
+        self._manager, self._job = manager, job
+
+    def __enter__(self) -> None:
+        _loop.finish(self._job._await(self._manager.__aenter__()), self._job)
+
+    def __exit__(self, *error: Any) -> None:
+        _loop.finish(self._manager.__aexit__(*error), self._job)
+
+
+def around(hook: Callable[[Job], Any]) -> Around:
+    if inspect.isasyncgenfunction(hook):
+        manager = contextlib.asynccontextmanager(hook)
+        return lambda job: AsyncAround(manager(job), job)
+    if inspect.isgeneratorfunction(hook):
+        return contextlib.contextmanager(hook)
+    raise TypeError("An around_job hook must be a function that yields once, without @contextmanager")
+
+
+def run_around(hooks: Sequence[Around], job: Job, handler: Callable[[], object]) -> object:
+    """Returns the handler's result. A hook can replace the handler's exception, but cannot suppress it."""
+    if not hooks:
+        return _loop.finish_handler(handler(), job)
+    with hooks[0](job):
+        try:
+            return run_around(hooks[1:], job, handler)
+        except BaseException as raised:
+            error = raised
+            raise
+    raise error
+
+
+class ProcessHooks:
+    def __init__(self) -> None:
+        self.on_start: list[Callable[[], object]] = []
+        self.on_stop: list[Callable[[], object]] = []
+
+    def start(self) -> None:
+        for hook in self.on_start:
+            _loop.finish(hook())
+
+    def stop(self) -> None:
+        for hook in reversed(self.on_stop):
+            try:
+                _loop.finish(hook())
+            except Exception:
+                log.exception("An on_process_stop hook failed")

@@ -1,0 +1,121 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The schedules that an app defines with its tasks. Each is named APP.TASK, and has the app's name in a header."""
+
+import hashlib
+import re
+import threading
+from collections.abc import Callable
+from typing import Any
+
+from ._errors import GatewayError
+from ._gateway import backoff
+from ._leases import Source
+from ._log import log
+from ._queue import Queue
+from ._values import Duration, encode, milliseconds
+
+APP_HEADER = "x-drmq-app"
+NAME_MAX = 249
+PRUNE = "run the worker's command with --prune-schedules"
+
+
+class Schedules:
+    """It holds only plain values, because the parent process of drmq-tasks gets a copy."""
+
+    def __init__(self, app: str | None, group: str | None) -> None:
+        if app is not None and not re.fullmatch("[A-Za-z0-9_-]{1,64}", app):
+            raise ValueError(f"The name of an App must be 1 to 64 letters, digits, dashes or underscores, not {app!r}")
+        self.app, self._group = app, group
+        self._wanted: dict[str, tuple[str, dict[str, Any]]] = {}  # the queue, and the arguments of Queue.schedule
+
+    def timing(self, cron: str | None, zone: str | None, every: Duration | None, no_overlap: bool) -> dict[str, Any]:
+        """Validates these options of a task. The result is empty if the task has no schedule."""
+        if cron is None and zone is None and every is None and not no_overlap:
+            return {}
+        if (cron is None) == (every is None) or (zone is not None and cron is None):
+            raise ValueError("A scheduled task needs either cron, which can have a zone, or every")
+        if not isinstance(cron, str | None) or not isinstance(zone, str | None):
+            raise TypeError('cron and zone must be strings, such as "0 3 * * *" and "Europe/Berlin"')
+        if self.app is None:
+            raise ValueError("A scheduled task needs App(name=...), which marks the schedules of this app")
+        interval = None if every is None else f"{milliseconds('every', every, 1000)}ms"
+        return {"cron": cron, "zone": zone, "every": interval, "no_overlap": bool(no_overlap)}
+
+    def add(self, task: str, queue: str, options: dict[str, Any]) -> None:
+        name = f"{self.app}.{task}"
+        if (valid := re.sub("[^A-Za-z0-9._-]+", "-", name)) != name or len(name) > NAME_MAX:
+            name = f"{valid[:NAME_MAX - 9]}-{hashlib.sha256(task.encode()).hexdigest()[:8]}"
+        job = {"data": {"task": task, "args": []}, "headers": {APP_HEADER: self.app}}
+        self._wanted[name] = queue, options | job | {"priority": int(options["priority"] or 0)}
+
+    def declare(self, source: Source, stopping: threading.Event) -> None:
+        """Declares the schedules of a worker's queues. It waits through an outage, and only logs errors."""
+
+        def queue_of(name: str) -> Queue:
+            queue = Queue(name, url=source.gateway.url, token="", ca="", group=self._group, timeout=0)
+            queue._own_gateway, queue._is_exempt = source.gateway, True
+            queue._serve()
+            return queue
+
+        failures = 0
+        while self.app and not stopping.wait(backoff(failures) if failures else 0):
+            try:
+                self.reconcile(queue_of, list(source.attempts), prunes=False)
+                return
+            except Exception as error:
+                if not isinstance(error, GatewayError) or not error.retriable:
+                    log.error("Cannot declare the schedules: %s", error)
+                    return
+                if not failures:
+                    log.warning("Cannot declare the schedules yet, and will try again: %s", error)
+                failures += 1
+
+    def reconcile(self, queue_of: Callable[[str], Queue], served: list[str], prunes: bool) -> bool:
+        """Returns whether all succeeded. Workers never prune, because they may be older than a schedule."""
+        stored = {row["name"]: row for row in queue_of("tasks")._request("GET", "/schedules")["schedules"]}
+
+        def attempt(verb: str, name: str, action: Callable[..., None], *arguments: object) -> bool:
+            try:
+                action(*arguments)
+            except GatewayError as error:
+                if error.retriable:
+                    raise
+                log.error("Cannot %s schedule %s: %s", verb, name, error)
+                return False
+            return True
+
+        is_declared = is_complete = all([
+            attempt("declare", name, self._store, queue_of, name, stored.get(name, {}), prunes)
+            for name, (queue, _) in self._wanted.items() if prunes or queue in served
+        ])
+        for name, row in stored.items():
+            if name in self._wanted or not self._owns(row):
+                continue
+            if not prunes:
+                log.warning("Schedule %s is no longer in the code. To remove it, %s", name, PRUNE)
+            elif not is_declared:  # its task may have been renamed
+                log.warning("Schedule %s is kept until all others can be declared", name)
+            elif attempt("remove", name, queue_of(row["topic"]).unschedule, name):
+                log.info("Removed schedule %s", name)
+            else:
+                is_complete = False
+        return is_complete
+
+    def _owns(self, row: dict[str, Any]) -> bool:
+        mark = headers.get(APP_HEADER) if isinstance(headers := row.get("headers"), dict) else None
+        return bool(mark == self.app and row["name"].startswith(f"{self.app}."))
+
+    def _store(self, queue_of: Callable[[str], Queue], name: str, old: dict[str, Any], moves: bool) -> None:
+        topic, options = self._wanted[name]
+        if old and not self._owns(old) and old.get("value") != encode(options["data"]):
+            raise GatewayError(f"The name is used by another schedule, of queue {old['topic']}", 409)
+        if is_moved := old.get("topic", topic) != topic:
+            if not moves:
+                raise GatewayError(f"It still uses queue {old['topic']}. To move it, {PRUNE}", 409)
+            queue_of(topic)._create()
+            queue_of(old["topic"]).unschedule(name)
+        if not options["no_overlap"] and not old.get("no_overlap"):
+            options = options | {"no_overlap": None}  # an older gateway rejects the field
+        queue_of(topic).schedule(name, **options)
+        if is_moved and old["state"] == "paused":
+            queue_of(topic)._request("POST", f"/schedules/{name}/pause")

@@ -1,0 +1,116 @@
+# SPDX-License-Identifier: Apache-2.0
+import asyncio
+from collections.abc import Iterator
+from datetime import date
+from typing import Any
+
+import pytest
+
+import drmq
+from drmq.testing import Capture
+
+app = drmq.App(queues=["bulk"])
+
+
+@app.task(name="note", keep_result="1h")
+def note(value: Any) -> Any:
+    return value
+
+
+@app.task(name="day", attempts=2)
+async def day(n: int) -> date:
+    if not n:
+        note.chain("never")
+    return date(2020, 1, n)
+
+
+@app.task(name="ended")
+def ended(batch: drmq.Batch[date], how: str) -> None:
+    note.chain([how, *("failed" if isinstance(one, drmq.JobFailed) else one for one in batch.outcomes())])
+
+
+@app.task(name="begin")
+def begin(days: list[int]) -> None:
+    day.options(queue="bulk").chain_batch(days, then=ended.bind("then"), on_failure=ended.bind("failure"))
+
+
+@pytest.mark.parametrize("count", [0, 2, 1001])
+def test_chains_and_batches(drmq_capture: Capture, count: int) -> None:
+    begin.send([1] * count)
+    note.schedule("never", 1, every="1s")
+    drmq.Queue("plain").send(1)
+    ran = drmq_capture.run()
+    assert [job.task for job in ran] == ["begin", *["day"] * count, "ended", "note"]
+    assert sum(job.queue == "bulk" for job in ran) == count
+    assert ran[-1].args == [["then", *[date(2020, 1, 1)] * count]] and not drmq_capture.run()
+
+
+def test_failures(drmq_capture: Capture) -> None:
+    sent = day.send(0)
+    begin.send([0, 2])
+    with pytest.raises(ValueError, match="day"):
+        drmq_capture.run()
+    with pytest.raises(drmq.JobFailed, match="day"):
+        sent.result()
+    ran = drmq_capture.run(retry=True)
+    assert [job.task for job in ran] == ["begin", "day", "day", "day", "ended", "note"]
+    assert ran[-1].args == [["failure", "failed", date(2020, 1, 2)]] and len(drmq_capture.errors) == 2
+
+
+def test_ids_and_results(drmq_capture: Capture) -> None:
+    note.options(id="a").send("forgotten")
+    drmq_capture.jobs.clear()
+    tasks = note.options(id="a"), note.options(id="b", replace=True), note.options(id="c", until_finished=True)
+    sent = [task.send(n) for task in tasks for n in (1, 2)]
+    assert len(drmq_capture.run()) == 3 and [job.result() for job in sent] == [1, 1, 2, 2, 1, 1]
+    sent, batch = [task.send(3) for task in tasks], note.batch([4])
+    assert len(drmq_capture.run()) == 3 and [job.result() for job in sent] == [1, 3, 3] and [*batch.results()] == [4]
+
+
+def test_hooks(drmq_capture: Capture) -> None:
+    own = drmq.App()
+    task = own.task(name="t")(lambda: note.chain(1))
+
+    @own.around_job
+    def hook(job: drmq.Job) -> Iterator[None]:
+        if job.key == "locked":
+            raise drmq.Snooze("1h")
+        if job.key == "commit":
+            yield
+            raise OSError("cannot commit")
+
+    for key, text in ("commit", "cannot commit"), ("skip", "didn't yield"), ("locked", "after 5 attempts"):
+        task.options(key=key).send()
+        with pytest.raises(Exception, match=text):
+            drmq_capture.run(limit=5)
+    assert len(drmq_capture.jobs) == 3
+
+
+def test_async_tests_share_their_loop(drmq_capture: Capture) -> None:
+    @drmq.App().task(keep_result="1h")
+    async def loop() -> int:
+        return id(asyncio.get_running_loop())
+
+    async def main() -> None:
+        sent = await loop.send_async()
+        with pytest.raises(drmq.Error, match="run_async"):
+            drmq_capture.run()
+        await drmq_capture.run_async()
+        assert await sent.result_async() == id(asyncio.get_running_loop())
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("text, call", {
+    "needs App": lambda: app.task(cron="* * * * *"),
+    "either cron": lambda: app.task(no_overlap=True),
+    "have a zone": lambda: app.task(every="1h", zone="UTC"),
+    "without arguments": lambda: drmq.App(name="a").task(every="1h")(lambda user: None),
+    "1 to 64": lambda: drmq.App(name="a.b"),
+    "list of names": lambda: drmq.App(queues="bulk"),
+    "not declared": lambda: note.options(queue="bluk"),
+    "yields once": lambda: app.around_job(lambda job: iter([])),
+}.items())
+def test_wrong_definitions(text: str, call: Any) -> None:
+    with pytest.raises((TypeError, ValueError), match=text):
+        call()
