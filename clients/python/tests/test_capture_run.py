@@ -1,7 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 import asyncio
+import importlib.util
+import subprocess
+import sys
 from collections.abc import Iterator
 from datetime import date
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -99,6 +103,34 @@ def test_async_tests_share_their_loop(drmq_capture: Capture) -> None:
         assert await sent.result_async() == id(asyncio.get_running_loop())
 
     asyncio.run(main())
+
+
+DJANGO = """
+import asgiref.sync, django, django.conf, drmq.testing, sys
+database = {"ENGINE": "django.db.backends.sqlite3", "NAME": sys.argv[1]}
+backend = {"BACKEND": "drmq.django.Backend", "QUEUES": ["default", "bulk"], "OPTIONS": {"name": "shop"}}
+django.conf.settings.configure(DATABASES={"default": database}, TASKS={"default": backend})
+django.setup()
+from django.db import connection, transaction
+import django_tasks, drmq.django
+@django_tasks.task(enqueue_on_commit=False)
+def insert():
+    connection.cursor().execute("INSERT INTO t VALUES (1)")
+own = drmq.django.app().task(name="own", queue="default", every="1h")(insert.func)
+with drmq.testing.Capture() as capture, transaction.atomic():
+    connection.cursor().execute("CREATE TABLE t (n)")
+    for run in capture.run, asgiref.sync.async_to_sync(capture.run_async):
+        insert.enqueue()
+        own.options(queue="bulk", connection=False).send()
+        run()
+    assert connection.cursor().execute("SELECT count(*) FROM t").fetchone() == (4,)
+"""
+
+
+def test_a_django_test_keeps_its_transaction(tmp_path: Path) -> None:
+    if not importlib.util.find_spec("django_tasks"):
+        pytest.skip("django-tasks is not installed")
+    subprocess.run([sys.executable, "-c", DJANGO, tmp_path / "db"], check=True, timeout=60)
 
 
 @pytest.mark.parametrize("text, call", {
