@@ -86,7 +86,7 @@ export async function insertRows(connection: Connection | Transaction, pool: Out
   }
   const ids = messages.map(() => randomUUID());
   if (capturing.recordRows) {
-    capturing.recordRows(queue, messages);
+    capturing.recordRows(queue, untilFinished ? messages.map((message) => ({ ...message, dedup_until: "finished" })) : messages);
     return ids;
   }
   const session = sessionOf(connection);

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { App, type BatchSummary, JobFailed, Queue, Snooze } from "drmq";
+import { startCapture } from "drmq/testing";
+
+const app = new App({ queues: ["bulk"] });
+const note = app.task("note", { keepResult: "1h" }, (value: unknown) => value);
+const day = app.task("day", { attempts: 2 }, async (n: number) => {
+  if (n) return new Date(n);
+  note.chain("never");
+  throw new RangeError("no day");
+});
+const ended = app.task("ended", async ({ batch }: BatchSummary, how: string) => {
+  const values: unknown[] = [how];
+  for await (const one of day.options({ queue: "bulk" }).sentBatch(batch).results()) values.push(one.ok ? one.value : "failed");
+  note.chain(values);
+});
+const begin = app.task("begin", (days: number[]) => day.options({ queue: "bulk" }).chainBatch(days, { then: ended.bind("then"), onFailure: ended.bind("failure") }));
+
+function start(t: TestContext) {
+  const capture = startCapture();
+  t.after(() => capture.close());
+  return capture;
+}
+
+test("a capture runs chains and batches", async (t) => {
+  const capture = start(t);
+  await note.schedule("never", { every: "1s" }, 1);
+  await new Queue("plain").send(1);
+  await app.declare("elsewhere").send();
+  for (const count of [0, 2, 1001]) {
+    await begin.send(Array(count).fill(1));
+    const ran = await capture.run();
+    assert.deepEqual(ran.map((job) => job.task), ["begin", ...Array(count).fill("day"), "ended", "note"]);
+    assert.equal(ran.filter((job) => job.queue === "bulk").length, count);
+    assert.deepEqual(ran.at(-1)?.args, [["then", ...Array(count).fill(new Date(1))]]);
+  }
+});
+
+test("it throws a failure, or retries the job", async (t) => {
+  const capture = start(t);
+  const sent = await day.send(0);
+  await begin.send([0, 2]);
+  await assert.rejects(capture.run(), RangeError);
+  await assert.rejects(sent.result(), JobFailed);
+  const ran = await capture.run({ retry: true });
+  assert.deepEqual(ran.map((job) => job.task), ["begin", "day", "day", "day", "ended", "note"]);
+  assert.deepEqual([ran.at(-1)?.args, capture.errors.length], [[["failure", "failed", new Date(2)]], 2]);
+});
+
+test("it applies ids, and keeps results", async (t) => {
+  const capture = start(t);
+  await note.options({ id: "a" }).send("forgotten");
+  capture.jobs.length = 0;
+  const tasks = [{ id: "a" }, { id: "b", replace: true }, { id: "c", untilFinished: true }].map((options) => note.options(options));
+  for (const [values, results] of [[[1, 2], [1, 1, 2, 2, 1, 1]], [[3], [1, 3, 3]]]) {
+    const sent = [];
+    for (const task of tasks) for (const value of values) sent.push(await task.send(value));
+    await capture.run();
+    assert.deepEqual(await Promise.all(sent.map((job) => job.result())), results);
+  }
+});
+
+test("a hook around a job can fail it or snooze it", async (t) => {
+  const [capture, own] = [start(t), new App()];
+  const task = own.task("t", () => note.chain(1));
+  own.aroundJob(async ({ key }, run) => {
+    if (key === "locked") throw new Snooze("1h");
+    if (key === "skip") return;
+    await run();
+    if (key === "twice") await run();
+    throw new Error("cannot commit");
+  });
+  for (const [key, text] of Object.entries({ commit: /cannot commit/, skip: /without calling/, twice: /only once/, locked: /after 5 attempts/ })) {
+    await task.options({ key }).send();
+    await assert.rejects(capture.run({ limit: 5 }), text);
+  }
+  assert.equal(capture.jobs.length, 4);
+});
+
+test("wrong definitions fail at once", () => {
+  assert.throws(() => app.task("a", { cron: "* * * * *" }, () => {}), /needs new App/);
+  assert.throws(() => app.task("a", { noOverlap: true }, () => {}), /either cron/);
+  assert.throws(() => app.task("a", { every: "1h", zone: "UTC" }, () => {}), /have a zone/);
+  assert.throws(() => new App({ name: "a.b" }), /1 to 64/);
+  assert.throws(() => new App({ queues: "bulk" as never }), /list of names/);
+  assert.throws(() => note.options({ queue: "bluk" }), /not declared/);
+});

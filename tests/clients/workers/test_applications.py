@@ -1,0 +1,265 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Schedules in code, hooks, counts and reloading, with one set of cases for both libraries."""
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import drmq
+import pytest
+
+from waiting import until
+
+HERE = Path(__file__).parent
+
+
+def ctl(arguments):
+    return subprocess.check_output(["drmqctl", *arguments.split()], text=True, timeout=60)
+
+
+def log():
+    return Path("log").read_text()
+
+
+class Shop:
+    def __init__(self, request, node):
+        self.request, self.node, self.is_python = request, node, request.param == "python"
+        self.command = self.pick("drmq-tasks shop", "node_modules/.bin/drmq-tasks-node shop.mjs")
+        self.env = dict(os.environ, PYTHONDONTWRITEBYTECODE="1", PYTHONUNBUFFERED="1", npm_config_offline="true",
+                        npm_config_update_notifier="false", TSX_DISABLE_CACHE="1")
+        del self.env["DRMQ_TEST_URL"]  # with it, the libraries ignore DRMQ_TOKEN
+
+    def pick(self, python, node):
+        return python if self.is_python else node
+
+    def write(self, python, node):
+        Path("shop.py").write_text('import drmq\napp = drmq.App(name="shop", queues=["bulk"])\n' + python)
+        Path("shop.mjs").write_text(
+            'import { App } from "drmq"; export const app = new App({ name: "shop", queues: ["bulk"] });\n' + node)
+
+    def define(self, **tasks):
+        text = json.dumps(tasks).replace("no_overlap", "noOverlap")
+        self.write(f"for name, options in {tasks}.items(): app.task(name=name, **options)(lambda: print('ran'))",
+                   f"for (const pair of Object.entries({text})) app.task(...pair, () => console.log('ran'));")
+
+    def spawn(self, command):
+        with open("log", "w") as file:
+            process = subprocess.Popen(shlex.split(command), env=self.env, stdin=subprocess.DEVNULL, stdout=file,
+                                       stderr=file, start_new_session=True)
+        self.request.addfinalizer(lambda: stop(process))
+        return process
+
+    def start(self, options=""):
+        return self.spawn(f"{self.command} --processes=1 {options}")
+
+    def evaluate(self, python, node):
+        """Returns the value of an expression, or else the error's output."""
+        done = subprocess.run(self.pick(
+            [sys.executable, "-c", "from shop import *; import json\n"
+             f"print(json.dumps({python}, default=lambda x: getattr(x, '__dict__', str(x))))"],
+            ["node", "-e", f"import('./shop.mjs').then(async ({{app, t}}) => console.log(JSON.stringify({node})))"],
+        ), env=self.env, capture_output=True, text=True, timeout=60)
+        return done.stderr if done.returncode else json.loads(done.stdout)
+
+    def schedules(self):
+        return {row["name"]: row for row in self.node.queue("tasks")._request("GET", "/schedules")["schedules"]}
+
+    def log_in(self, user, *rules):
+        ctl(f"users add {user} --no-password")
+        for rule in rules:
+            ctl(f"acl allow {user} {rule}")
+        self.env["DRMQ_TOKEN"] = ctl(f"tokens create {user}").strip()
+
+
+def stop(process):
+    if process.poll() is None:
+        os.killpg(process.pid, 15)
+    return process.wait(60)
+
+
+@pytest.fixture(params=["python", "node"])
+def shop(request, drmq_node, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("node_modules").symlink_to(HERE / "node_modules")
+    Path("log").touch()
+    yield Shop(request, drmq_node)
+    print(log())
+
+
+def test_schedules(shop):
+    yearly, odd = {"cron": "0 3 1 1 *"}, {"mail: größe": {"cron": "0 3 1 1 *"}}
+    shop.node.queue("tasks").schedule("shop.manual", 1, **yearly)
+    shop.node.queue("tasks").schedule("blog.old", 1, headers={"x-drmq-app": "blog"}, **yearly)
+    shop.define(bad={"cron": "61 * * * *"}, manual=yearly, kept=yearly | {"zone": "Europe/Berlin", "no_overlap": True},
+                moved=yearly, **odd, old={"every": "1s"})
+    shop.node.kill()
+    worker = shop.start()
+    until(lambda: "Cannot declare the schedules yet" in log())
+    shop.node.start()
+    until(lambda: "ran\n" in log())
+    assert stop(worker) == 0 and re.findall("Cannot declare schedule (.*?):", log()) == ["shop.bad", "shop.manual"]
+    first = shop.schedules()
+    assert (first["shop.kept"]["zone"], first["shop.kept"]["no_overlap"]) == ("Europe/Berlin", True)
+    assert len(first) == 6 and first["shop.manual"]["value"] == "1"
+
+    ctl("schedules pause shop.kept")
+    ctl("schedules pause shop.moved")
+    shop.define(renamed={"cron": "never"})
+    assert shop.start("--prune-schedules").wait(60) == 1
+    shop.define(kept={"cron": "0 4 1 1 *"}, moved=yearly | {"queue": "slow"}, **odd)
+    worker = shop.start()
+    until(lambda: "shop.old is no longer in the code" in log())
+    assert stop(worker) == 0 and log().count("no longer") == 1 and "still uses queue tasks" in log()
+    assert shop.schedules().keys() == first.keys()
+
+    assert shop.start("--prune-schedules").wait(60) == 0
+    last = shop.schedules()
+    assert last.keys() == first.keys() - {"shop.old"}
+    assert [last["shop.kept"][field] for field in ("cron", "no_overlap", "state")] == ["0 4 1 1 *", False, "paused"]
+    assert last["shop.kept"]["zone"] in (None, "UTC") and last["shop.kept"]["created"] == first["shop.kept"]["created"]
+    assert (last["shop.moved"]["topic"], last["shop.moved"]["state"]) == ("slow", "paused")
+
+
+def test_denied_schedules_stop_no_worker(shop):
+    ctl("topics create tasks")
+    shop.log_in("reader", "read --topic tasks", "read --group workers")
+    shop.define(t={"every": "1h"}, elsewhere={"every": "1h", "queue": "slow"})
+    worker = shop.start("--queues=tasks")
+    until(lambda: "Cannot declare schedule shop.t" in log())
+    shop.node.queue("tasks").send({"task": "t"}, keep_result="1h").result(60)
+    assert stop(worker) == 0 and "elsewhere" not in log()
+
+
+HOOKS = '''
+import asyncio, contextvars, os
+outer, inner, loops = contextvars.ContextVar("outer"), contextvars.ContextVar("inner"), set()
+@app.on_process_start
+async def start():
+    assert not os.path.exists("broken"), "no database"
+    loops.add(asyncio.get_running_loop())
+    print("<start>")
+@app.on_process_stop
+async def end():
+    assert asyncio.get_running_loop() in loops
+    print("<stop>")
+app.on_process_stop(lambda: 1 / 0)
+@app.around_job
+async def transaction(job):
+    assert asyncio.get_running_loop() in loops
+    token = outer.set(job.queue)
+    try:
+        yield
+        print("<commit>")
+    except ValueError:
+        print("<rollback>")
+    outer.reset(token)
+@app.around_job
+def context(job):
+    token = inner.set(outer.get() + "!")
+    yield
+    inner.reset(token)
+@app.task(name="t", attempts=1, keep_result="1h")
+def t(fails):
+    return int("wrong") if fails else inner.get()
+@app.task(name="a", cron="0 3 1 1 *")
+async def a():
+    assert asyncio.get_running_loop() in loops
+    return inner.get()
+if __name__ == "__main__":
+    app.worker().run()
+''', '''
+import { AsyncLocalStorage } from "node:async_hooks";
+import { existsSync } from "node:fs";
+import { setImmediate as turn } from "node:timers/promises";
+const [store, say] = [new AsyncLocalStorage(), (text) => () => turn().then(() => console.log(text))];
+app.onProcessStart(() => { if (existsSync("broken")) throw new Error("no database"); });
+app.onProcessStart(say("<start>"));
+app.onProcessStop(say("<stop>"));
+app.onProcessStop(() => null.x);
+app.aroundJob((job, run) => store.run(job.queue, run).then(say("<commit>"), say("<rollback>")));
+app.aroundJob((job, run) => store.run(store.getStore() + "!", run));
+export const t = app.task("t", { attempts: 1, keepResult: "1h" }, (fails) => fails ? wrong : store.getStore());
+app.task("a", { cron: "0 3 1 1 *" }, () => turn().then(() => store.getStore()));
+if (process.argv[1]?.endsWith("shop.mjs")) await app.work();
+'''
+
+
+@pytest.mark.parametrize("options", ["--max-jobs=2", "--max-jobs=2 --concurrency=3", None])
+def test_hooks(shop, options):
+    shop.write(*HOOKS)
+    worker = shop.start(options) if options else shop.spawn(shop.pick("python shop.py", "node shop.mjs"))
+    id = shop.evaluate("t.options(queue='bulk').send(0).id", "(await t.options({ queue: 'bulk' }).send(0)).id")
+    assert shop.node.queue("bulk").job(id).result(60) == "bulk!"
+    with pytest.raises(drmq.JobFailed, match="wrong"):
+        shop.node.queue("tasks").send({"task": "t", "args": [1]}).result(60)
+    assert shop.node.queue("tasks").send({"task": "a"}, keep_result="1h").result(60) == "tasks!"
+    until(lambda: "shop.a" in shop.schedules())
+    assert stop(worker) == 0 and "hook failed" in log()
+    expected = f"start commit rollback {'stop start' if options else ''} commit stop"
+    assert re.findall(r"(?m)^<(\w+)>", log()) == expected.split()
+
+
+def test_failed_hooks_at_the_start_end_the_worker(shop):
+    shop.write(*HOOKS)
+    Path("broken").touch()
+    assert shop.start().wait(60) == 1 and "no database" in log()
+
+
+def test_counts(shop):
+    def counts():
+        return shop.evaluate("app.queue('tasks').counts()", "await app.counts('tasks')")
+
+    def take(count, **nack):
+        path = "/consumer-groups/workers/topics/tasks"
+        for _ in range(count):
+            [job] = queue._request("POST", f"{path}/receive", '{"max_messages":1,"lease_ms":600000}')["messages"]
+            if nack:
+                queue._request("POST", f"{path}/nack", json.dumps({"leases": [job["lease"]]} | nack))
+
+    shop.write("", "")
+    queue, data, ping = shop.node.queue("tasks"), {"task": "t", "args": ["x" * 999]}, ("app.ping()", "await app.ping()")
+    shop.log_in("shop", "read,write --topic tasks", "read --group workers")
+    assert set(counts().values()) == {0}
+    queue.send_many(drmq.NewJob(data, id=f"job{n}") for n in range(14))
+    assert counts()["ready"] == 14
+    queue.send(data, delay="1h")
+    take(3, reject=True, reason="broken")
+    take(2, delay_ms=600_000)
+    take(4)
+    assert counts() == {"ready": 5, "delayed": 1, "running": 4, "retrying": 2, "dead": 3}
+    _, job = shop.evaluate("app.queue('tasks').failed(limit=2)", "await app.failed('tasks', { limit: 2 })")
+    assert job.pop(shop.pick("failed_at", "failedAt")) and job.pop(shop.pick("own_id", "ownId")) == "job1"
+    assert job == {"id": "0:1", "task": "t", "data": data, "error": "broken", "attempts": 1}
+    assert shop.evaluate(*ping) is True
+    shop.log_in("sender", "read,write --topic tasks")
+    assert "GatewayError" in counts()
+    shop.env["DRMQ_TOKEN"] = "wrong"
+    assert "GatewayError" in shop.evaluate(*ping)
+    shop.node.kill()
+    assert "No response" in shop.evaluate(*ping)
+
+
+def test_reload(shop):
+    def blocks(language):
+        return "".join(re.findall(f"(?s)```{language}\n(.*?)```", (HERE / "applications.md").read_text()))
+
+    file = Path(shop.pick("shop.py", "shop.mts"))
+    text = blocks(shop.pick("python", "js")) + shop.pick(
+        "import time\napp.task(name='t')(lambda: print('begun') or time.sleep(600))",
+        "app.task('t', () => new Promise<void>((r) => setTimeout(r, 600e3, console.log('begun'))));")
+    file.write_text(text)
+    shop.spawn(shop.pick(*blocks("sh").splitlines()))
+    job = shop.node.queue("tasks").send({"task": "t"}, keep_result="1h")
+    until(lambda: "begun" in log())
+    file.write_text(text + "\n(")
+    until(lambda: "Cannot load" in log())
+    file.write_text(text.replace("600", "0").replace("Cleaning up", "Reloaded"))
+    job.result(60)
+    until(shop.schedules)
+    ctl("schedules run shop.cleanup")
+    until(lambda: "Reloaded" in log())
+    if shop.is_python:
+        subprocess.run([sys.executable, "-m", "pytest", "-q", "shop.py"], check=True, timeout=60)
