@@ -106,7 +106,10 @@ deps-clients: clients
 	@tests/clients/install.sh
 build/example-node/installed: $(addprefix docs/examples/typescript-service/,package.json package-lock.json .npmrc) | clients
 	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent --ignore-scripts && touch $(@F)
-check-clients: deps-check deps-clients build/bullmq/installed build/example-node/installed $(addprefix $(B)/bin/,$(tools))
+# FastAPI brings OpenTelemetry, which would turn tracing on in every other test of the library.
+build/example-python/installed: docs/examples/fastapi-exports/requirements.txt | deps-clients
+	$(call say,PIP)rm -rf $(@D) && build/clients/venv/bin/pip install --quiet --disable-pip-version-check --no-deps --target $(@D) -r $< && touch $@
+check-clients: deps-check deps-clients build/bullmq/installed build/example-node/installed build/example-python/installed $(addprefix $(B)/bin/,$(tools))
 	$(call run_tests,$(sort $(wildcard tests/clients/*.bats)))
 
 .PHONY: check-matrix

@@ -30,3 +30,4 @@ compile() {
 @test "the sessions and connections of SQLAlchemy" { run_file test_sqlalchemy.py; }
 @test "Django on SQLite and PostgreSQL" { run_file test_django.py; }
 @test "the example of a Django shop" { run_file test_example.py; }
+@test "the FastAPI example, through an outage" { run_file test_fastapi.py; }

@@ -755,8 +755,8 @@ class TaskWorker(Worker):
     _process_hooks: _hooks.ProcessHooks
 
     def _supervise(self) -> None:
-        if not self._loop and (self._process_hooks.on_start or self._process_hooks.on_stop):
-            _loop.own_loop().move_to_background()  # all jobs must share the loop of the hooks
+        if not self._loop and (self._concurrency > 1 or self._process_hooks.on_start or self._process_hooks.on_stop):
+            _loop.own_loop().move_to_background()  # all threads and the hooks must share one loop
             self._loop = _loop.own_loop().loop
         _loop.this_thread.borrowed = self._loop
         super()._supervise()

@@ -17,6 +17,7 @@ WORKERS = {
     "serial": ["-m", "drmq", "async_app", "--processes", "1"],
     "concurrent": ["-m", "drmq", "async_app", "--processes", "1", "--concurrency", "2"],
     "thread": ["-c", "from async_app import *; app.worker().run()"],
+    "threads": ["-c", "from async_app import *; app.worker(concurrency=2).run()"],
     "run_async": ["-c", "from async_app import *; run = asyncio.new_event_loop().run_until_complete\n"
                   "run(use_connection()); run(app.worker(concurrency=2).run_async())"],
 }
