@@ -242,6 +242,7 @@ struct state {
         struct steps steps;
         struct transactions transactions;
         struct moved moved;
+        struct outbox_record *outboxes;  /* state/cluster/outbox-reports.h; may be NULL */
         size_t n_mirrors;                /* topics that have a struct mirror */
         uint64_t n_group_config_changes; /* not stored */
 
