@@ -2,7 +2,7 @@
 """Tasks that fail in the way that their argument names. exports.mjs has the same ones."""
 import json
 import os
-import signal
+import threading
 from pathlib import Path
 
 import drmq
@@ -34,7 +34,7 @@ def fail(how, *_):
         os._exit(9)
     if how == "hang":
         Path("running").touch()
-        signal.pause()
+        threading.Event().wait()
     if how != "recover" or drmq.current_job().attempt == 1:
         raise (drmq.PermanentFailure if how == "reject" else ValueError)("no paper")
 
