@@ -424,6 +424,12 @@ def node_tasks(app):
               "--processes", 1, "--concurrency", 4, **worker, reports=False)
 
 
+@bystander(period=2)
+def on_dead(app):
+    app.start_python("on_dead.py", **library(app, "producer"))
+    app.start(sys.executable, "-m", "drmq", "on_dead", "--processes", 1, **library(app, "consumer"), reports=False)
+
+
 @bystander(period=0.5, exactly_once=True, in_order=True)
 def follow_ups(app):
     options = library(app, "producer")

@@ -16,7 +16,7 @@ take ack fail extend | python node | A library's worker holds and ends its own l
 reject release | sqs tools python node | Only HTTP can do this to a lease that the caller holds; see work.
 extend | tools | drmq-recv extends its own leases, and drmqctl has no verb for it.
 work | http sqs | These have no worker; see take.
-as_task | http sqs tools | Tasks are a feature of the libraries.
+as_task on_dead | http sqs tools | Tasks are a feature of the libraries.
 chain | sqs tools | SQS has no atomic follow-up. The tools have pipelines instead.
 pipeline | http sqs python node | These chain jobs instead.
 result | sqs tools | SQS has no results, and drmq-send waits only for the jobs that it has sent itself.

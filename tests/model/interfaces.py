@@ -494,6 +494,15 @@ class Library(Interface):
             self.proxy.worked_queue = None
             waiting.until(lambda: not self.proxy.active, LIMIT)
 
+    @contextlib.contextmanager
+    def on_dead(self, user: str, queue: Queue, target: str) -> Iterator[None]:
+        self.call("on_dead", user, queue, target=target)
+        try:
+            yield
+        finally:
+            self.call("stop", user, queue)
+            waiting.until(lambda: not self.proxy.active, LIMIT)
+
     def show(self, user: str, queue: Queue, text: str | int) -> dict[str, Any]:
         return dict(self.call("show", user, queue, id=text))
 

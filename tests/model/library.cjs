@@ -57,6 +57,13 @@ const operations = {
     worker.ended.catch(() => {}); // stop() reports it
   },
 
+  on_dead(r) {
+    const [stop, app] = [new AbortController(), new drmq.App(optionsOf(r))];
+    app.task("job", { queue: r.queue, onDead: app.declare("callback", { queue: r.target }) }, () => {});
+    worker = { stop, ended: app.work({ signal: stop.signal, lease: "1h", log() {} }) };
+    worker.ended.catch(() => {});
+  },
+
   seen: () => deliveries,
 
   stop() {

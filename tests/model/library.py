@@ -70,6 +70,13 @@ def work(r: Request) -> None:
     worker.enter_context(app.worker(lease="1h") if r.as_task else queue.worker(handle, lease="1h"))
 
 
+def on_dead(r: Request) -> None:
+    app = drmq.App(timeout=r.seconds, **r.login)
+    callback = app.task(name="callback", queue=r.target)(lambda dead: None)
+    app.task(name="job", queue=r.queue, on_dead=callback)(lambda: None)
+    worker.enter_context(app.worker(r.queue, lease="1h"))
+
+
 def seen(r: Request) -> object:
     return deliveries.copy()
 

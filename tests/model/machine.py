@@ -9,6 +9,7 @@ import collections
 import contextlib
 import functools
 import itertools
+import json
 import math
 import time
 import types
@@ -142,7 +143,7 @@ class Machine(RuleBasedStateMachine):
         if (name, operation) == ("sqs", "send") and arguments[1].key:  # a message group makes a standard queue fair
             arguments[0].is_fair |= arguments[0].group == "sqs" and not is_fifo(arguments[0])
         reply = getattr(self.interfaces[name], operation)(*arguments)
-        self.history[-1] += "" if reply is None or operation in ("work", "counts", "history") else f" -> {reply}"
+        self.history[-1] += "" if reply is None or operation in ("work", "on_dead", "counts", "history") else f" -> {reply}"
         return reply
 
     def attempt(self, name: str, operation: str, *arguments: Any, also: tuple[str, ...] = ()) -> Any:
@@ -280,6 +281,8 @@ class Machine(RuleBasedStateMachine):
                 self.end_lease(self.leases.pop(), "ack")
             self.compare()
         for queue in self.queues:
+            if queue.n_reported is not None and queue.deaths[queue.n_reported:]:
+                self.check_callbacks(gaps.having("on_dead")[len(queue.jobs) % 2], queue)
             self.check_history("http", queue)
             for job in queue.placed():
                 self.check_job("http", "show", ADMIN, queue, job.address, job.newest())
@@ -899,6 +902,42 @@ class Machine(RuleBasedStateMachine):
             self.counts["dead letters", "kept for their id"] += results.count("id-in-use")
             same("The number of jobs", count, results.count("retried"), None)
 
+    @step(3, name=via("on_dead"), q=queues)
+    def report_deaths(self, name: str, q: int) -> None:
+        if (queue := self.queues[q]).tries and queue.n_reported != len(queue.deaths):
+            self.check_callbacks(name, queue)
+
+    def check_callbacks(self, name: str, queue: Queue) -> None:
+        """Runs a worker with on_dead. The queue is paused meanwhile, so that the worker takes no job."""
+        target, was_paused, jobs = f"callbacks{next(self.serials)}", queue.is_paused, queue.report_deaths()
+
+        def check() -> None:
+            rows = [row for row in self.http.counts(ADMIN, queue)
+                    if (row["group"], row["topic"]) == (queue.group, f"dlq.{queue.group}.{queue}")]
+            if any(row["paused"] for row in rows):
+                self.resume_callbacks(queue)
+            same("The number of unread letters", [row["lag"] for row in rows], [0])
+            messages = self.http.call(ADMIN, "GET", f"/topics/{target}/partitions/0/consume?offset=0")["messages"]
+            sent = [json.loads(message["value"])["args"][0]["value"] for message in messages]
+            same("The callbacks", sorted((name_in(d["job"]), d["id"], d["own_id"], d["attempts"]) for d in sent),
+                 sorted((job.name, job.address, job.id, job.failures) for job in jobs))
+            errors = {dead["id"]: dead["error"] for dead in sent}
+            require(all((job.error or "") in errors[job.address] for job in jobs), f"The errors are {errors}")
+
+        self.http.call(ADMIN, "POST", f"/topics/{target}", {"num_partitions": 1})
+        if not was_paused:
+            self.set_paused("http", queue, True)
+        with self.do(name, "on_dead", ADMIN, queue, target):
+            self.eventually(check)
+        if not was_paused:
+            self.set_paused("http", queue, False)
+        self.http.call(ADMIN, "DELETE", f"/topics/{target}")
+        self.counts["dead letters", "reported"] += len(jobs)
+
+    def resume_callbacks(self, queue: Queue) -> None:
+        """A pause of the whole group also covers its reading of dead letters."""
+        self.http.call(ADMIN, "POST", f"/consumer-groups/{queue.group}/topics/dlq.{queue.group}.{queue}/resume", {})
+
     def set_paused(self, name: str, queue: Queue, is_paused: bool) -> None:
         self.do(name, "pause", ADMIN, queue, "pause" if is_paused else "resume")
         queue.is_paused = is_paused
@@ -909,6 +948,9 @@ class Machine(RuleBasedStateMachine):
         """It also covers later queues, for as long as the group is paused on any."""
         self.do("tools", "pause_group", ADMIN, self.queues[0].group, "pause" if is_paused else "resume")
         self.is_group_paused = self.queues[0].is_paused = self.queues[1].is_paused = is_paused
+        for queue in self.queues:
+            if is_paused and queue.n_reported is not None:
+                self.resume_callbacks(queue)
 
     @step(2, name=via("pause"), q=queues, is_paused=st.sampled_from([False, False, True]))
     def pause(self, name: str, q: int, is_paused: bool) -> None:

@@ -157,6 +157,7 @@ class Queue:
     batches: list[Batch] = field(default_factory=list)
     runs: list[Run] = field(default_factory=list)
     deaths: list[Job] = field(default_factory=list)
+    n_reported: int | None = None  # the deaths that on_dead has passed; None until a worker has that option
     last_follow_ups: dict[tuple["Queue", int, str | None], Job] = field(default_factory=dict)
     is_declared: bool = False  # its group has every partition without a worker
 
@@ -412,6 +413,12 @@ class Queue:
         newest_first = dict.fromkeys(job for job in reversed(self.deaths) if job.has_letter)
         return sorted(reversed(newest_first), key=lambda job: job.partition)
 
+    def report_deaths(self) -> list[Job]:
+        """on_dead runs for each new letter that is left. Those from before its first worker get no callback."""
+        new = [] if self.n_reported is None else self.deaths[self.n_reported:]
+        self.n_reported = len(self.deaths)
+        return [job for job in self.letters() if job in new]
+
     def delete_letter(self, job: Job) -> str:
         had_letter, job.has_letter = job.has_letter, False
         return "deleted" if had_letter else "not-dead"
@@ -434,7 +441,7 @@ class Queue:
         for batch in self.batches:
             batch.advance()
         return Queue(self.name, self.group, self.partitions, self.tries, self.per_key, self.is_fair,
-                     self.operators_concurrency, shares_ids=self.shares_ids)
+                     self.operators_concurrency, shares_ids=self.shares_ids, n_reported=self.n_reported and 0)
 
     # What a user sees
 

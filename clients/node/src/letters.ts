@@ -9,6 +9,7 @@ import { type Letter, type Template, callbackFor } from "./dead.js";
 import { DrmqError, GatewayError } from "./errors.js";
 import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS, backoff } from "./gateway.js";
 import { DECLINE_MS_MAX, type Message } from "./job.js";
+import type { Received } from "./leases.js";
 import { encode } from "./values.js";
 import type { Source } from "./worker.js";
 
@@ -31,6 +32,7 @@ export class LetterReader {
   readonly #gateway: Gateway;
   readonly #callbacks: Map<string, Template | null>;
   #topic: string | null = null;
+  #isPaused = false;
 
   constructor(address: Address, readonly source: Source, readonly options: Options) {
     this.#gateway = new Gateway(address, 1);
@@ -46,7 +48,7 @@ export class LetterReader {
   async run(): Promise<void> {
     const { lease, signal } = this.options;
     const body = encode({ lease_ms: lease, max_messages: LETTERS_MAX, wait_ms: POLL_MS, consumer_id: `${hostname().slice(0, 64)}:${process.pid}` });
-    const headers = { "Drmq-Confirm-From": "1" }; // no start is confirmed, so a letter never uses up its attempts
+    const headers = { "Drmq-Report-Pause": "1", "Drmq-Confirm-From": "1" }; // no start is confirmed, so a letter never uses up its attempts
     for (let failures = 0; !signal.aborted; ) {
       try {
         if (!this.#topic) {
@@ -55,7 +57,10 @@ export class LetterReader {
         }
         const call = { method: "POST", path: this.#path("receive"), body, headers, signal, timeout: POLL_MS + RESPONSE_MS };
         const listed = new Map<string, Letter>();
-        for (const message of (await this.#gateway.once<{ messages: Message[] }>(call)).messages) await this.#settle(message, listed);
+        const { messages, paused } = await this.#gateway.once<Received>(call);
+        if (paused && !this.#isPaused) this.options.log(`onDead waits, because topic ${this.#topic} is paused: ${paused}`);
+        this.#isPaused = !!paused;
+        for (const message of messages) await this.#settle(message, listed);
         failures = 0;
       } catch (error) {
         if (error instanceof GatewayError && error.status === 404 && this.#topic) this.#topic = null;

@@ -60,6 +60,7 @@ class LetterReader:
         self._topics = f"/consumer-groups/{quote(group, safe='')}/topics"
         self._list = f"{self._topics}/{quote(queue, safe='')}/dead-letters"
         self._topic: str | None = None
+        self._is_paused = False
 
     def begin(self, on_response: Callable[[], None]) -> None:
         """Returns once the cluster has stored the starting point, which must be before the worker takes a job."""
@@ -81,6 +82,9 @@ class LetterReader:
                     continue
                 path = f"{self._topics}/{self._topic}/receive"
                 reply = polls.once("POST", path, body, timeout=POLL_SECONDS + RESPONSE_SECONDS, headers=headers)
+                if reply.get("paused") and not self._is_paused:
+                    log.warning("on_dead waits, because topic %s is paused: %s", self._topic, reply["paused"])
+                self._is_paused = "paused" in reply
                 listed: dict[tuple[int, int], Message] = {}
                 for message in reply["messages"]:
                     self._settle(message, listed)

@@ -157,6 +157,8 @@ def test_earlier_retried_and_deleted_letters_get_no_callback(site, library):
     assert "Cannot send" not in log()
     site.ctl(f"topics delete {LETTERS} --yes")
     site.calls(1)
+    site.ctl("groups pause workers")
+    until(lambda: f"{LETTERS} is paused" in log())
 
 
 @both
@@ -227,3 +229,12 @@ def test_django(site):
     until(lambda: len(calls()) == 2)
     assert {call["task"]: call["callback"] for call in calls()} == {
         "site_exports.export": "mark", "site_exports.other": "fallback"}
+
+
+def test_a_callback_that_is_too_large_is_kept(site):
+    site.ctl("topics alter jobs --max-message-bytes 30000")
+    job = site.send("export", "reject", '"' * 10_000)
+    site.start("python")
+    until(lambda: "Cannot send" in log() or "stuck" in site.ctl("batches list"))
+    site.ctl("topics alter jobs --max-message-bytes 60000")
+    assert [call["id"] for call in site.calls(1)] == [job.id]

@@ -18,7 +18,7 @@ export async function listQueues(signal: AbortSignal) {
   const [{ groups, unavailable_shards }, letters] = await Promise.all([listGroups(signal), summarizeDeadLetters(signal)]);
   const dead = new Map(letters.queues.map((row) => [queueKey(row), row.waiting]));
   const queues = groups
-    .filter((row) => row.kind === "queue" && splitDeadLetters(row.topic)?.group !== row.group) // workers read their dead letters for on_dead
+    .filter((row) => row.kind === "queue" && (row.paused || splitDeadLetters(row.topic)?.group !== row.group)) // workers read their dead letters for on_dead
     .map((row): QueueRow => {
       const { due, leased, delayed, retrying } = row;
       const scheduled = typeof delayed === "number" && retrying !== null ? delayed - retrying : null;
