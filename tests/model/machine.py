@@ -904,8 +904,11 @@ class Machine(RuleBasedStateMachine):
 
     @step(3, name=via("on_dead"), q=queues)
     def report_deaths(self, name: str, q: int) -> None:
+        """It leaves a new letter, which later steps may retry or delete before a worker reports it."""
         if (queue := self.queues[q]).tries and queue.n_reported != len(queue.deaths):
             self.check_callbacks(name, queue)
+        if queue.tries and self.take_job("http", queue):
+            self.end_lease(self.leases.pop(), "reject")
 
     def check_callbacks(self, name: str, queue: Queue) -> None:
         """Runs a worker with on_dead. The queue is paused meanwhile, so that the worker takes no job."""

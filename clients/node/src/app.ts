@@ -235,7 +235,7 @@ export class App {
   }
 
   get #performer(): Performer {
-    return { client: this.#client, perform: (job) => runningJobs.run(job, () => this.#perform(job)) };
+    return { client: this.#client, perform: (job) => runningJobs.run(job, () => this.#perform(job)), onDead: (task) => this.#onDead.template(task) };
   }
 
   readonly #call = async (name: string, args: unknown[], data: () => object, isKept: boolean): Promise<unknown> => {

@@ -4,6 +4,7 @@ import { Backlog, Entry } from "./backlog.js";
 import type { BatchSummary } from "./batch.js";
 import { type Client, type NewMessage, capturedApps, capturing } from "./client.js";
 import { Codec } from "./codec.js";
+import { callbackFor } from "./dead.js";
 import { DrmqError } from "./errors.js";
 import type { Call, Gateway } from "./gateway.js";
 import { type Message as Delivery, type Outcome, type Progress, RunningJob } from "./job.js";
@@ -11,7 +12,7 @@ import type { Performer } from "./local.js";
 import { encode, rejectOptions } from "./values.js";
 
 export interface CapturedJob {
-  how: "send" | "chain" | "batch" | "then" | "onFailure" | "schedule" | "outbox";
+  how: "send" | "chain" | "batch" | "then" | "onFailure" | "onDead" | "schedule" | "outbox";
   queue: string;
   /** A job of a plain queue has only `data`. */
   task?: string;
@@ -24,6 +25,8 @@ export interface CapturedJob {
 
 type Message = NewMessage & { topic?: string };
 type NewBatch = { topic: string; group?: string; parts?: number[]; jobs?: Message[]; then?: Message; on_failure?: Message; keep_ms?: number };
+
+const fieldsOf = ({ fields = "" }: Outcome) => JSON.parse(`{${fields.slice(1)}}`);
 
 /** Keeps the error itself, of which an outcome has only the text. */
 class CapturingJob extends RunningJob {
@@ -90,7 +93,7 @@ class Capture {
   async #attempt(app: Performer, entry: Entry, retry: boolean): Promise<void> {
     const job = this.#newJob(entry.message, entry.job.queue, app.client);
     const outcome = await app.perform(job);
-    const { reason, reject, snooze } = JSON.parse(`{${outcome.fields?.slice(1) ?? ""}}`);
+    const { reason, reject, snooze } = fieldsOf(outcome);
     if (outcome.route === "ack") {
       if (outcome.log) process.emitWarning(`Job ${job.id} ${outcome.log}`);
       this.#recordFollowUps(job.queue, outcome);
@@ -101,6 +104,7 @@ class Capture {
     } else {
       this.errors.push(job.error ?? new DrmqError(reason));
       this.#backlog.end(entry, { state: "dead", error: reason });
+      this.#recordDeath(job, reason);
       if (!retry) throw this.errors.at(-1);
     }
   }
@@ -153,6 +157,11 @@ class Capture {
     return job;
   }
 
+  #recordDeath({ task, queue, message, attempt }: RunningJob, error: string): void {
+    const template = capturedApps.get(task)?.onDead?.(task);
+    if (template) this.#record("onDead", queue, [JSON.parse(encode(callbackFor(template, queue, { ...message, origin: message, error, attempts: attempt })))]);
+  }
+
   #recordFollowUps(queue: string, { followUps = "{}" }: Outcome): void {
     const { jobs = [], batches = [] } = JSON.parse(followUps);
     this.#record("chain", queue, jobs);
@@ -162,7 +171,10 @@ class Capture {
   readonly #run = async (client: Client, queue: string, data: unknown, call: (job: RunningJob) => Promise<unknown>): Promise<unknown> => {
     const job = this.#newJob({ partition: 0, offset: 0, value: encode(data), headers: {}, delivery: this.attempt, snoozes: this.snoozes, lease: "" }, queue, client);
     const running = call(job);
-    this.#recordFollowUps(queue, await job.run(() => running));
+    const outcome = await job.run(() => running);
+    const { reject, reason } = fieldsOf(outcome);
+    if (reject) this.#recordDeath(job, reason);
+    else this.#recordFollowUps(queue, outcome);
     return running;
   };
 }

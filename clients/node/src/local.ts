@@ -2,6 +2,7 @@
 // Runs a worker's jobs in this process.
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Client } from "./client.js";
+import type { Template } from "./dead.js";
 import { type Outcome, type Policy, RELEASE, RunningJob, failure } from "./job.js";
 import { AHEAD_MS, type HeldJob, type Runner, type Source, Worker, type WorkerOptions } from "./worker.js";
 
@@ -9,7 +10,7 @@ import { AHEAD_MS, type HeldJob, type Runner, type Source, Worker, type WorkerOp
 const BLOCKED_MS = 300_000;
 
 /** The code that runs jobs. `perform` never throws, and sets the job's policy before it calls the handler. */
-export type Performer = { client: Client; perform(job: RunningJob): Promise<Outcome> };
+export type Performer = { client: Client; perform(job: RunningJob): Promise<Outcome>; onDead?(task: string): Template | null };
 
 class LocalRunner implements Runner {
   readonly #running = new Map<HeldJob, RunningJob>();

@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class CapturedJob:
-    """`how` is send, chain, batch, then, on_failure, schedule or outbox. `options` are those of the HTTP API.
+    """`how` is send, chain, batch, then, on_failure, on_dead, schedule or outbox. `options` are those of the HTTP API.
 
     `args` and `kwargs` are as the task would get them. A job of a plain queue has only `data`.
     """
@@ -130,6 +130,7 @@ class Capture:
                 return
             self.errors.append(error)
             self._backlog.fail(entry, headline(error))
+            self.record("on_dead", "", app._on_dead.messages_for(job, error))
             if not retry:
                 raise
         else:
@@ -236,6 +237,9 @@ def running(task: Task[..., Any], job: Job) -> Iterator[None]:
         yield
     except Exception as error:
         task._parameters.explain(error)
+        is_final = isinstance(error, PermanentFailure) or (job.is_last_attempt and not isinstance(error, Snooze))
+        if is_final and Capturing.gateway:
+            Capturing.gateway.record("on_dead", "", task.app._on_dead.messages_for(job, error))
         raise
     finally:
         current.reset(token)

@@ -3,12 +3,15 @@
 
 import contextlib
 import json
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from ._batch import STARTER
-from ._letters import DEAD_TYPE, Callbacks, Message
-from ._queue import NewJob, message_of
+from ._job import REASON_BYTES_MAX, Job
+from ._letters import DEAD_TYPE, Callbacks, Message, callback_for
+from ._queue import Capturing, NewJob, message_of
+from ._reason import describe
 from ._values import encode
 
 if TYPE_CHECKING:
@@ -36,6 +39,7 @@ class OnDead:
     def __init__(self, app: "App") -> None:
         self._app = app
         self._by_task: dict[str | None, Task[..., Any]] = {}  # None has the default
+        self.load: Callable[[], None] = lambda: None  # imports the callbacks that Django's settings name
         app._codec.register(DEAD_TYPE, DeadJob, self._pack, self._unpack)
 
     def set(self, task: str | None, callback: Any) -> None:
@@ -53,6 +57,8 @@ class OnDead:
         is_callback = any(one.name == task for one in self._by_task.values())
         if not (callback := self._by_task.get(task, None if is_callback else self._by_task.get(None))):
             return None
+        if Capturing.gateway:
+            Capturing.gateway._apps[callback.name] = callback.app
         options = {name: value for name, value in callback._options.items() if name != "connection"}
         job, queue = NewJob(callback._data((), {}, [None]), **options), callback.app.queue(callback.queue)
         queue._check_follows(self._app._url_of(callback.queue))
@@ -65,6 +71,14 @@ class OnDead:
         tasks, names = self._app.tasks, (one.name for one in self._by_task.values())
         by_task = {name: self.template(name) for name in (*tasks, *self._by_task, *names, STARTER) if name}
         return Callbacks(by_task, self.template(None) if loads_tasks else None, loads_tasks)
+
+    def messages_for(self, job: Job, error: Exception) -> list[Message]:
+        """For a Capture: returns the callback, if there is one, of a job that has finally failed."""
+        self.load()
+        if not (template := self.template(job.task)):
+            return []
+        facts = {"origin": job._message, "error": describe(error, REASON_BYTES_MAX), "attempts": job.attempt}
+        return [callback_for(template, job.queue, job._message | facts)]
 
     def _pack(self, dead: DeadJob) -> object:
         if task := self._app.tasks.get(dead.task):

@@ -124,6 +124,7 @@ class DjangoApp(_app.App):
         self._settings["timeout"] = options.get("send_timeout", SEND_TIMEOUT)
         self._outbox = backend._connect if options.get("outbox") else None
         self._backend, self._has_warned = backend, False
+        self._on_dead.load = self._load_on_dead
         self._shared_queues = sorted(backend.queues)
         self._follows_transactions = options.get("outbox") == "all"
         self._policy = Policy.parse(
@@ -170,11 +171,14 @@ class DjangoApp(_app.App):
     def _known_queues(self) -> Container[str]:
         return {*self._backend.queues, *(task.queue for task in self.tasks.values())}
 
-    def _source(self, queues: Sequence[str]) -> Source:
+    def _load_on_dead(self) -> None:
         paths = self._backend.options.get("on_dead") or {}
         for name, path in (paths if isinstance(paths, dict) else {"*": paths}).items():
             callback = loading.import_string(path)
             self._on_dead.set(None if name == "*" else self._find(name).name, callback)
+
+    def _source(self, queues: Sequence[str]) -> Source:
+        self._load_on_dead()
         if not (names := list(queues) or sorted(self._backend.queues)):
             raise ValueError("QUEUES is empty in the setting TASKS, so name the queues with --queues")
         used = {*names, *(task.queue for task in self.tasks.values())}

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """One table of cases for on_dead in both libraries. The workers have only the rights of the production guide."""
 import contextlib
+import dataclasses
 import json
 import os
 import subprocess
@@ -9,8 +10,9 @@ from pathlib import Path
 
 import drmq
 import pytest
-from drmq.testing import TemporaryNode
+from drmq.testing import Capture, TemporaryNode
 
+import exports
 from waiting import let_time_pass, until
 
 HERE = Path(__file__).parent
@@ -238,3 +240,42 @@ def test_a_callback_that_is_too_large_is_kept(site):
     until(lambda: "Cannot send" in log() or "stuck" in site.ctl("batches list"))
     site.ctl("topics alter jobs --max-message-bytes 60000")
     assert [call["id"] for call in site.calls(1)] == [job.id]
+
+
+def test_a_capture_records_and_runs_the_callback(stack):
+    with Capture() as capture:
+        for capture.attempt, expected in (1, []), (2, ["on_dead"]):
+            with pytest.raises(ValueError):
+                exports.export("called")
+            assert [job.how for job in capture.jobs] == expected
+        exports.export.send_many(["sent", "recover"])
+        capture.run(retry=True)
+        exports.mark(drmq.DeadJob("export", ["alone"], attempts=2))
+    assert [(call["args"], call["attempts"]) for call in calls()] == [(["called"], 2), (["sent"], 2), (["alone"], 2)]
+
+
+def test_a_capture_in_node(stack):
+    subprocess.run(["node", HERE / "capture.mjs"], check=True, timeout=60)
+    assert [(call["args"], call["attempts"]) for call in calls()] == [(["called"], 2), (["sent"], 2), (["alone"], 2)]
+
+
+@dataclasses.dataclass
+class Report:
+    number: int
+
+
+def test_a_callback_gets_models_and_must_be_a_task_without_an_id():
+    app, seen = drmq.App(), []
+    callback = app.task(name="callback")(lambda dead: seen.append(dead.kwargs))
+
+    @app.task(on_dead=callback)
+    def export(report: Report):
+        raise drmq.PermanentFailure
+
+    with Capture() as capture:
+        export.send(report=Report(7))
+        capture.run(retry=True)
+    assert seen == [{"report": Report(7)}]
+    for wrong, text in (print, "must be a task"), (callback.options(id="x"), "cannot have an id"):
+        with pytest.raises((TypeError, ValueError), match=text):
+            app.on_dead(wrong)
