@@ -197,8 +197,9 @@ def test_a_long_error_keeps_its_ends_and_its_root_cause() -> None:
     assert len(text.encode()) <= 1024 and text.startswith("ValueError: begin 19 ü")
     assert "ü end\n  at down (" in text and "(15 more)\nCaused by: OSError: the root" in text
     assert describe(SyntaxError("bad", ("f", 1, 1, "x")), 1024) == "SyntaxError: bad"
-    group = ExceptionGroup("both", [KeyError(1), OSError(2)])  # noqa: F821
-    assert describe(group, 1024).splitlines()[1:] == ["Including: KeyError: 1", "Including: OSError: 2"]
+    if sys.version_info >= (3, 11):
+        group = ExceptionGroup("both", [KeyError(1), OSError(2)])  # noqa: F821
+        assert describe(group, 1024).splitlines()[1:] == ["Including: KeyError: 1", "Including: OSError: 2"]
 
 
 def test_workers_rebuild_models_and_store_causes(drmq_node: TemporaryNode) -> None:

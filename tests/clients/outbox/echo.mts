@@ -9,6 +9,8 @@ const pool = new pg.Pool();
 export const app = new App({ outbox: pool });
 const echo = app.task("echo", { keepResult: "1h" }, (value: unknown) => value);
 app.task("echo.count", (summary: { total: number }) => summary.total);
+let warnings = 0;
+process.on("warning", ({ message }) => (warnings += Number(message.includes("outside a transaction"))));
 
 if (process.argv[2] === "send") {
   const connection = await pool.connect();
@@ -36,6 +38,7 @@ if (process.argv[2] === "send") {
   await assert.rejects(lost.result({ timeout: 0 }), ResultTimeout);
   stop.abort();
   await working;
+  assert.equal(warnings, 0);
   await pool.end();
 }
 
@@ -56,6 +59,7 @@ if (process.argv[2] === "early") {
   await assert.rejects((await new App({ outbox: pool, timeout: 0 }).declare("echo").options({ connection }).send()).cancel(), /not cancelled/);
   const cancelling = later.cancel();
   await working(async () => assert.deepEqual([await second.result({ timeout: "120s" }), await cancelling], ["second", true]));
+  assert.equal(warnings, 1);
   connection.release();
   await pool.end();
 }

@@ -13,6 +13,7 @@ import os
 import random
 import re
 import signal
+import socket
 import sqlite3
 import subprocess
 import sys
@@ -171,6 +172,36 @@ def stored(queue):
 
 def logged(pattern):
     until(lambda: re.search(pattern, Path("log").read_text()), WAIT, lambda: f"the log lacks {pattern}")
+
+
+@direct
+def test_a_forwarder_reports_to_probes_and_systemd(start, command, node, sql):
+    def probe(path):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT)) as connection:
+            connection.request("GET", path)
+            return connection.getresponse().status
+
+    def reports(text, status):
+        until(lambda: systemd.recv(4096).decode().startswith(f"READY=1\nWATCHDOG=1\nSTATUS={text}"))
+        until(lambda: (probe("/live"), probe("/ready")) == (200, status))
+
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind("")
+        systemd.settimeout(WAIT)
+        sql("ALTER TABLE drmq_outbox RENAME TO away")
+        forward, name = [*command, "--outbox=forward", "--health"], "@" + systemd.getsockname()[1:].decode()
+        process = start(*forward, "127.0.0.1:0", NOTIFY_SOCKET=name, WATCHDOG_USEC="1500000")
+        port = int(until(lambda: re.search(r"probes on port (\d+)\n", Path("log").read_text()))[1])
+        reports("Cannot use the database", 503)
+        sql("ALTER TABLE away RENAME TO drmq_outbox")
+        reports("Ready; forwarding", 200)
+        node.kill()
+        reports("No gateway responds", 503)
+        node.start()
+        reports("Ready; forwarding", 200)
+    assert run(*forward, f"127.0.0.1:{port}").returncode == 1
+    process.terminate()
+    assert process.wait(WAIT) == 0
 
 
 def listed(command):

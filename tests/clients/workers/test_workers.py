@@ -81,14 +81,14 @@ class Worker:
         self.name, self.node, self.queue, self.process = name, node, node.queue(f"q{next(numbers)}"), None
         self.queue._create()
 
-    def start(self, stdout=None, **settings):
+    def start(self, stdout=None, stderr=None, **settings):
         """A job has one attempt, so any loss makes it a dead letter."""
         defaults = {"QUEUE": self.queue.name, "ATTEMPTS": "1", "LEASE": "5min", "STOP": "5min",
                     "DRMQ_URL": self.node.url, "DRMQ_BROKERS": self.node.brokers,
                     "PYTHONPATH": f"{HERE}:{os.environ['PYTHONPATH']}"}
         self.process = subprocess.Popen(
             f"exec env --default-signal {COMMANDS[self.name]}", shell=True, env=os.environ | defaults | settings,
-            stdin=subprocess.PIPE, stdout=stdout, start_new_session=True)
+            stdin=subprocess.PIPE, stdout=stdout, stderr=stderr, start_new_session=True)
 
     def send(self, script, task=None, **options):
         task = task or ("polite" if self.name in SHARED else "stubborn")
@@ -323,6 +323,17 @@ def test_output_without_a_reader_costs_no_attempt(w):
         assert w.status() == 0 and keeps_its_attempt(printing)
     else:
         printing.result(60)
+
+
+@case(SERIAL)
+def test_a_worker_outlives_the_reader_of_its_log(w):
+    w.start(stderr=subprocess.PIPE)
+    w.still_works()
+    w.process.stderr.close()
+    for _ in range(3):
+        with pytest.raises(drmq.JobFailed):
+            w.send("false").result(60)
+    w.still_works()
 
 
 @case(ALL)
