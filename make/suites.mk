@@ -148,9 +148,10 @@ lint-interop: kafka-jars
 	@tests/interop/compile.sh
 # Each suite runs several JVMs.
 check-interop: TEST_JOBS = 1
-check-interop: lint-interop dashboard-checkers product
+check-interop: lint-interop dashboard-checkers product deps-clients build/bullmq/installed
 	@make/deps.sh interop
 	@tests/interop/install.sh
+	@tests/interop/install-libraries.sh
 	$(call run_tests,$(reference_suites) $(sort $(wildcard tests/interop/*.bats)))
 
 .PHONY: check-storage
