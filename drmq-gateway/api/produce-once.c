@@ -9,6 +9,8 @@
 #include "drmq-gateway/server/server.h"
 #include "input/id-queue.h"
 
+#define ROW_KEY_LENGTH 16u
+
 static void on_sent(void *userdata) {
         struct produce *p = userdata;
         struct http_request *q = p->request;
@@ -65,6 +67,31 @@ int produce_once(struct produce *p, const char *key) {
         return drmq_operation_set_ready_callback(p->operation, on_sent, p);
 }
 
+static const char *row_keys_of(struct produce *p) {
+        return p->replaces && !p->is_ingest ? http_header(p->request, "Drmq-Row-Keys") : NULL;
+}
+
+/* Unlike the key of a request, that of a row also counts in another request, and for another user. */
+static int send_message(struct produce *p, size_t i) {
+        struct id_options *options = &p->queue->options;
+        const struct id_options before = *options;
+        const char *keys = row_keys_of(p);
+        char key[ROW_KEY_LENGTH + 1] = {};
+        int r;
+
+        if (p->replaces)
+                options->replace = p->replace[i];
+        options->request_index = i;
+        if (keys && options->replace.replaces) {
+                options->request_key = memcpy(key, keys + i * ROW_KEY_LENGTH, ROW_KEY_LENGTH);
+                options->request_index = 0;
+                options->other_senders = SENDERS_OF_ROWS;
+        }
+        r = id_queue_send(p->queue, p->ids[i], p->messages + i, p->priorities[i]);
+        *options = before;
+        return r;
+}
+
 /* Takes the results that have arrived, and sends more messages. After the last result it replies. */
 static void pump_ids(void *userdata) {
         struct produce *p = userdata;
@@ -86,12 +113,8 @@ static void pump_ids(void *userdata) {
                                 .replaced_other_task = result.replaced_other_task,
                         };
                 } else if (p->error == 0 && i < p->n_messages && id_queue_has_room(p->queue)) {
-                        int r;
+                        const int r = send_message(p, i);
 
-                        if (p->replaces)
-                                p->queue->options.replace = p->replace[i];
-                        p->queue->options.request_index = i;
-                        r = id_queue_send(p->queue, p->ids[i], p->messages + i, p->priorities[i]);
                         if (r < 0)
                                 produce_set_error(p, r, drmq_client_error(c));
                         p->n_started++;
@@ -105,9 +128,15 @@ static void pump_ids(void *userdata) {
 int produce_with_ids(struct produce *p, const char *key) {
         struct http_request *q = p->request;
         const char *others = p->is_ingest ? NULL : http_header(q, "Drmq-Other-Senders");
+        const char *row_keys = row_keys_of(p);
 
         if (key && check_key(q, key) < 0)
                 return -EINVAL;
+        if (row_keys && strlen(row_keys) != p->n_messages * ROW_KEY_LENGTH)
+                return http_fail(q,
+                                 400,
+                                 "Drmq-Row-Keys must have %u characters for each message.",
+                                 ROW_KEY_LENGTH);
         if (others && !senders_parse(others, &(struct senders){}))
                 return http_fail(
                         q,

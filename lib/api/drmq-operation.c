@@ -19,6 +19,7 @@
 #include "api/send-id.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
+#include "base/text/senders.h"
 #include "base/queue-scope.h"
 #include "base/text/job-step.h"
 #include "batch/task-name.h"
@@ -442,6 +443,7 @@ int operation_send_with_id(drmq_client *c,
                            drmq_operation **ret) {
         const char *key = options->request_key;
         const bool replaces = options->replace.replaces;
+        const bool names_others = !replaces || streq(options->other_senders ?: "", SENDERS_OF_ROWS);
         const uint64_t start =
                 replaces ? fingerprint_number(FINGERPRINT_START, options->request_index)
                          : FINGERPRINT_START;
@@ -453,7 +455,7 @@ int operation_send_with_id(drmq_client *c,
                                             .until_finished = options->until_finished || replaces,
                                             .max_waits_ms = replaces ? &max_wait_ms : NULL,
                                             .other_senders =
-                                                    replaces ? NULL : options->other_senders,
+                                                    names_others ? options->other_senders : NULL,
                                             .tokens = key ? &token : NULL,
                                             .origin = { options->origin_partition_id,
                                                         options->origin_offset,

@@ -4,6 +4,7 @@
 #include "base/text/parse.h"
 #include "base/companions.h"
 #include "base/text/job-result.h"
+#include "state/cluster/outbox-reports.h"
 #include "state/groups/leases/attempts.h"
 #include "state/groups/dispatch/fairness.h"
 #include "state/groups/dispatch/group-keys.h"
@@ -208,6 +209,10 @@ static const struct operation_type admin_rows[] = {
         [ADMIN_MIRROR] = { FEATURE_LEVEL_MIRRORS, apply_mirror, .describe = text_of_mirror },
         [ADMIN_COLD] = { FEATURE_LEVEL_COLD, apply_cold, .describe = text_of_cold },
         [ADMIN_SPLIT] = { FEATURE_LEVEL_SPLITS, .family = &split_operations },
+        [ADMIN_OUTBOX_REPORT] = { FEATURE_LEVEL_OUTBOX_REPORTS, outbox_record_apply,
+                { ULEB(index), STRING(group, OUTBOX_TEXT_MAX), STRING(text, OUTBOX_TEXT_MAX), STRING(name, USER_NAME_MAX),
+                  ULEB(id), U8(flag), ULEB(time_ms), ULEB(duration_ms), PAIRS },
+                .text = "outbox {index}: {name} reports on database {group}" },
         [ADMIN_TARGET] = { FEATURE_LEVEL_TARGETS, target_apply,
                 { ULEB(partition_id), U8(kind), ULEB(number), U8(flag), ULEB(index), LIST(OPERAND_ULEB) },
                 .text = "{kind|no|pending|restored|held|previous} target of {partition}: {flag||rack-aware }class {number}",

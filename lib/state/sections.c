@@ -3,6 +3,7 @@
 #include "state/sections.h"
 
 #include "state/cluster/balancing.h"
+#include "state/cluster/outbox-reports.h"
 #include "state/groups/leases/attempts.h"
 #include "state/groups/dispatch/fairness.h"
 #include "state/groups/dispatch/group-keys.h"
@@ -100,6 +101,7 @@ static const struct section sections[] = {
         { 128, job_id_texts_are_used, job_id_texts_encode, job_id_texts_decode },
         { 140, cold_flushes_are_used, cold_flushes_encode, cold_flushes_decode },
         { 153, expiring_is_used, expiring_encode, expiring_decode },
+        { 163, outbox_records_are_used, outbox_records_encode, outbox_records_decode },
         { 171, reservations_are_used, reservations_encode, reservations_decode },
         { 181, final_cancels_are_used, final_cancels_encode, final_cancels_decode },
         { 194, schedule_skips_are_used, schedule_skips_encode, schedule_skips_decode },

@@ -1257,6 +1257,7 @@ struct state *state_free(struct state *s) {
         cold_done(&s->cold);
         access_done(&s->access);
         targets_done(&s->targets);
+        mem_free(s->outboxes);
         group_configs_done(&s->group_configs);
         schedules_done(&s->schedules);
         moved_done(&s->moved);

@@ -668,6 +668,14 @@ void handle_health(struct request *r) {
         request_answer(r, &answer, NULL, 0, NULL, 0);
 }
 
+/* A listed problem can be less severe than its type. */
+static enum problem_severity severity_in(const struct problem_list *l, enum problem_id id) {
+        for (size_t i = 0; i < l->n; i++)
+                if (streq(l->all[i].type.code, problem_types[id].code))
+                        return l->all[i].type.severity;
+        return problem_types[id].severity;
+}
+
 void report_problems(struct exposition *e, const struct broker *b) {
         _cleanup_(problem_list_done) struct problem_list l = {};
 
@@ -678,7 +686,7 @@ void report_problems(struct exposition *e, const struct broker *b) {
         for (enum problem_id id = 0; id < _PROBLEM_MAX; id++) {
                 const struct label labels[] = {
                         { "code", problem_types[id].code },
-                        { "severity", problem_severity_name(problem_types[id].severity) },
+                        { "severity", problem_severity_name(severity_in(&l, id)) },
                 };
 
                 exposition_number(e, labels, ELEMENTSOF(labels), problem_list_count(&l, id));

@@ -39,7 +39,7 @@ struct hasher {
         uint64_t topic_id;
         int64_t now_ms;
         bool tries_both;
-        bool shares_ids;
+        bool shares_ids, shares_tokens;
         bool separates_requests;
         const char *user;
         const uint64_t *tokens;
@@ -307,7 +307,10 @@ static void add_token(struct produce_keys *ks, struct hasher *h, const void *id,
                 return;
         le64_store(text + 1, token);
         memcpy(text + 1 + sizeof(uint64_t), id, n);
-        hmac_compute(&h->by_name, text, 1 + sizeof(uint64_t) + n, digest);
+        hmac_compute(h->shares_tokens ? &h->shared : &h->by_name,
+                     text,
+                     1 + sizeof(uint64_t) + n,
+                     digest);
         x->token = key_hash_bind(digest, h->topic_id);
         x->has_token = true;
         ks->owner_flags = KEY_OWNER_REQUESTS;
@@ -433,7 +436,8 @@ static bool read_others(struct produce_keys *ks,
                         const struct request *r,
                         const char *topic,
                         const char *text) {
-        if (!text[0])
+        h->shares_tokens = streq(text, SENDERS_OF_ROWS);
+        if (!text[0] || h->shares_tokens)
                 return true;
         if (!r->conn || !conn_may(r->conn, RIGHT_DESCRIBE, RESOURCE_TOPIC, topic) ||
             !senders_parse(text, (struct senders *) ks->others))
@@ -512,7 +516,7 @@ int produce_keys_new(const struct request *r,
                            metadata->cluster.feature_level >= FEATURE_LEVEL_JOB_IDS;
         scope_init(&h.by_name, topic, strlen(topic) + 1, user, q->is_id);
         scope_init(&h.by_id, &id, sizeof(id), user, q->is_id);
-        if (h.shares_ids)
+        if (h.shares_ids || h.shares_tokens)
                 scope_init(&h.shared, topic, strlen(topic) + 1, SHARED_SCOPE, q->is_id);
         if (ks->until_finished && q->n_token == 0 &&
             !(h.times = times = new (int64_t, PRODUCE_IDS_MAX)))

@@ -9,6 +9,9 @@
 #define SENDERS_MAX 16u
 #define SENDER_NAME_MAX 128u
 #define SENDER_TEXT_SIZE (2 + 2 * SENDER_NAME_MAX)
+/* In place of a list: the request's tokens stand for rows of an outbox, which any login may repeat. This name is not
+ * UTF-8, so a node that does not know it finds no such user. */
+#define SENDERS_OF_ROWS "uff"
 
 struct senders {
         size_t n;
