@@ -496,7 +496,7 @@ class App:
         self._policy = Policy.parse(ATTEMPTS, BACKOFF, TIMEOUT, None)  # for a job whose task is unknown
         self._before_job: list[Callable[[Job], object]] = []
         self._after_job: list[Callable[[Job, BaseException | None], object]] = [
-            lambda *_: Capturing.gateway or _orm.close_old()  # a unit test keeps its connection and its transaction
+            lambda *_: None if Capturing.gateway else _orm.close_old()  # a unit test keeps its transaction
         ]
         self._around_job: list[_hooks.Around] = []
         self._before_send: list[Callable[[str, dict[str, str]], object]] = []

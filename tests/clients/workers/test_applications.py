@@ -248,7 +248,7 @@ def test_reload(shop):
 
     file = Path(shop.pick("shop.py", "shop.mts"))
     text = blocks(shop.pick("python", "js")) + shop.pick(
-        "import time\napp.task(name='t')(lambda: print('begun') or time.sleep(600))",
+        "import threading\napp.task(name='t')(lambda: print('begun') or threading.Event().wait(600))",
         "app.task('t', () => new Promise<void>((r) => setTimeout(r, 600e3, console.log('begun'))));")
     file.write_text(text)
     shop.spawn(shop.pick(*blocks("sh").splitlines()))
