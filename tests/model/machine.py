@@ -143,7 +143,8 @@ class Machine(RuleBasedStateMachine):
         if (name, operation) == ("sqs", "send") and arguments[1].key:  # a message group makes a standard queue fair
             arguments[0].is_fair |= arguments[0].group == "sqs" and not is_fifo(arguments[0])
         reply = getattr(self.interfaces[name], operation)(*arguments)
-        self.history[-1] += "" if reply is None or operation in ("work", "on_dead", "counts", "history") else f" -> {reply}"
+        if reply is not None and operation not in ("work", "on_dead", "counts", "history"):
+            self.history[-1] += f" -> {reply}"
         return reply
 
     def attempt(self, name: str, operation: str, *arguments: Any, also: tuple[str, ...] = ()) -> Any:

@@ -2,7 +2,7 @@
 """Tasks that fail in the way that their argument names. exports.mjs has the same ones."""
 import json
 import os
-import threading
+import signal
 from pathlib import Path
 
 import drmq
@@ -34,7 +34,8 @@ def fail(how, *_):
         os._exit(9)
     if how == "hang":
         Path("running").touch()
-        threading.Event().wait()
+        while True:
+            signal.pause()
     if how != "recover" or drmq.current_job().attempt == 1:
         raise (drmq.PermanentFailure if how == "reject" else ValueError)("no paper")
 
