@@ -13,9 +13,11 @@
 #include "base/text/base64.h"
 #include "base/text/format.h"
 #include "base/text/senders.h"
+#include "dlq/error-kind.h"
 #include "dlq/job-text.h"
 #include "dlq/letters.h"
 
+#include "drmq-gateway/api/letter-filter.h"
 #include "drmq-gateway/api/runs.h"
 #include "drmq-gateway/server/areas.h"
 
@@ -24,6 +26,8 @@
 #define FAILURES_MAX 10000u
 /* A request names at most this many jobs, and a retry of all dead letters ends after about as many. */
 #define CHANGE_JOBS_MAX 1000u
+/* A request with a filter ends before the dashboard or a proxy would give up on it. */
+#define SWEEP_USEC_MAX (20 * USEC_PER_SEC)
 
 /* Fails the request unless the group has consumed the topic. */
 static int check_group(struct http_request *q, drmq_client *c) {
@@ -100,8 +104,8 @@ static bool set_progress(size_t i, const struct job_report *report, void *userda
 }
 
 struct listing {
-        const char *state_name, *task, *id;
-        int64_t since_ms, until_ms;
+        const char *state_name, *id;
+        struct failure_filter filter;
         enum drmq_job_state state;
         struct drmq_job_cursor cursor;
         char next[JOB_CURSOR_SIZE];
@@ -111,19 +115,26 @@ struct listing {
 };
 
 static int listing_init(struct listing *l, struct http_request *q, const char *default_state) {
-        const char *from = http_query(q, "cursor");
+        const char *from = http_query(q, "cursor"), *problem;
 
         *l = (struct listing){ .state_name = http_query(q, "state") ?: default_state,
-                               .task = http_query(q, "task"),
                                .id = http_query(q, "id"),
-                               .since_ms = INT64_MIN,
-                               .until_ms = INT64_MAX };
+                               .filter = { .task = http_query(q, "task"),
+                                           .error = http_query(q, "error"),
+                                           .kind = http_query(q, "kind"),
+                                           .until_ms = INT64_MAX } };
+        problem = failure_filter_check(&l->filter);
+        if (problem)
+                return http_fail(q, 400, "%s.", problem);
         if (job_state_parse(l->state_name, &l->state) < 0)
                 return http_fail(q, 400, "\"state\" must be " JOB_STATES ".");
         if (from && job_cursor_parse(from, &l->cursor) < 0)
                 return http_fail(
                         q, 400, "\"cursor\" must be the \"next_cursor\" of an earlier response.");
-        return runs_query_range(q, &l->since_ms, &l->until_ms);
+        if (runs_query_range(q, &l->filter.since_ms, &l->filter.until_ms) < 0)
+                return -EINVAL;
+        l->filter.until_ms = l->filter.until_ms ?: 1; /* 0 would match everything */
+        return 0;
 }
 
 static int listing_next(struct listing *l, struct http_request *q, drmq_client *c, size_t limit) {
@@ -138,9 +149,8 @@ static int64_t listed_time_ms(const struct listing *l, size_t i) {
 static bool is_selected(const struct listing *l, size_t i) {
         const struct job_extra *x = l->extras.jobs + i;
 
-        return (!l->task || streq(l->task, x->task ?: "")) &&
-               (!l->id || strstr(x->id ?: "", l->id)) && listed_time_ms(l, i) >= l->since_ms &&
-               listed_time_ms(l, i) <= l->until_ms;
+        return (!l->id || strstr(x->id ?: "", l->id)) &&
+               failure_filter_matches(&l->filter, l->jobs + i, x->task ?: "", listed_time_ms(l, i));
 }
 
 static int list_jobs(struct http_request *q, drmq_client *c) {
@@ -152,7 +162,7 @@ static int list_jobs(struct http_request *q, drmq_client *c) {
         int has_more, r;
         size_t n = 0;
 
-        if (http_query_allow(q, "state limit cursor task id since until") < 0 ||
+        if (http_query_allow(q, "state limit cursor task id error kind since until") < 0 ||
             http_query_uint(q, "limit", 1, DRMQ_JOBS_PAGE_MAX, &limit) < 0 ||
             listing_init(&l, q, "") < 0)
                 return -EINVAL;
@@ -195,31 +205,31 @@ static json_int_t integer_of(const json_t *object, const char *name) {
         return json_integer_value(json_object_get(object, name));
 }
 
-/* Adds job @i to its group. Digits are left out of the key, because they usually name the job. Return: 0; -1. */
+/* Adds job @i to the group of its task and kind of error. Return: 0; -1. */
 static int add_failure(json_t *groups, const struct listing *l, size_t i) {
-        char error[RUN_TEXT_MAX + 1], key[3 * RUN_TEXT_MAX], id[JOB_ID_SIZE];
+        char key[2 * RUN_TEXT_MAX], id[JOB_ID_SIZE];
         const json_int_t ms = listed_time_ms(l, i);
         const char *task = l->extras.jobs[i].task;
         const struct drmq_job *j = l->jobs + i;
-        struct run_text line = { .n = j->error_size };
-        size_t n = (size_t) snprintf(key, sizeof(key), "%.255s\n%d\n", task ?: "", j->exit_status);
+        struct error_kind kind;
         json_t *g;
+        size_t n;
 
-        line.p = job_error_line(j->error ?: "", &line.n, /* is_output= */ j->exit_status >= 0);
-        for (const char *p = run_text_format(line, error, sizeof(error)); *p; p++)
-                if (*p < '0' || *p > '9')
-                        key[n++] = *p;
-        if (!error[0] && j->exit_status >= 0)
-                (void) snprintf(error, sizeof(error), "exit status %d", j->exit_status);
+        error_kind_of(j->error, j->error_size, j->exit_status, &kind);
+        n = (size_t) snprintf(key, sizeof(key), "%s%.255s", kind.id, task ?: "");
         if (!json_object_getn(groups, key, n))
                 (void) json_object_setn_new_nocheck(groups,
                                                     key,
                                                     n,
-                                                    json_pack("{ss? ss? si sn sn s[]}",
+                                                    json_pack("{ss? ss? ss ss? si sn sn s[]}",
                                                               "task",
                                                               task,
                                                               "error",
-                                                              error[0] ? error : NULL,
+                                                              kind.line[0] ? kind.line : NULL,
+                                                              "kind",
+                                                              kind.id,
+                                                              "place",
+                                                              kind.place[0] ? kind.place : NULL,
                                                               "count",
                                                               0,
                                                               "first_at",
@@ -240,7 +250,7 @@ static int list_failures(struct http_request *q, drmq_client *c) {
         int has_more = 1, r = 0;
         struct listing l;
 
-        if (http_query_allow(q, "state cursor task id since until") < 0 ||
+        if (http_query_allow(q, "state cursor task id error kind since until") < 0 ||
             listing_init(&l, q, "dead") < 0)
                 return -EINVAL;
         for (size_t n = 0; has_more && n < FAILURES_MAX; n += l.n) {
@@ -374,7 +384,7 @@ struct change {
         struct drmq_job_id *ids; /* NULL: all dead letters */
         size_t n_ids;
         json_t *results, *warnings;
-        bool cannot_find_ids;
+        bool cannot_find_ids, has_filter;
         size_t n_done, n_failed;
         usec_t deadline_usec;
         bool lacks_memory;
@@ -430,7 +440,7 @@ static int change_init(struct change *x, struct http_request *q, drmq_client *c,
         size_t n;
         int r = 0;
 
-        if (http_query_allow(q, "") < 0 || http_json(q, "jobs") < 0)
+        if (!q->json && (http_query_allow(q, "") < 0 || http_json(q, "jobs") < 0))
                 return -EINVAL;
         x->results = json_array();
         x->deadline_usec = usec_add(now_monotonic_usec(), q->gateway->config.timeout_usec);
@@ -458,7 +468,7 @@ static int on_result(const struct drmq_job_result *result, void *userdata) {
 
         *(result->is_done ? &x->n_done : &x->n_failed) += 1;
         /* Letters that cannot be retried stay in place. They must neither fill the response nor end it. */
-        if (!x->ids && !result->is_done && x->n_failed > CHANGE_JOBS_MAX)
+        if (!x->ids && !x->has_filter && !result->is_done && x->n_failed > CHANGE_JOBS_MAX)
                 return now_monotonic_usec() >= x->deadline_usec;
 
         /* clang-format off */
@@ -471,6 +481,8 @@ static int on_result(const struct drmq_job_result *result, void *userdata) {
                 "new_job", streq(result->outcome, "retried") ? job_id_format(result->new_id, new_id) : NULL,
                 "explanation", job_outcome_text(result->outcome))) < 0;
         /* clang-format on */
+        if (x->has_filter)
+                return x->n_done + x->n_failed >= CHANGE_JOBS_MAX;
         return !x->ids &&
                (x->n_done >= CHANGE_JOBS_MAX || now_monotonic_usec() >= x->deadline_usec);
 }
@@ -521,12 +533,55 @@ static int run_jobs(struct http_request *q, drmq_client *c) {
         return change_for_group(q, c, drmq_jobs_run);
 }
 
+static int change_matching(struct http_request *q, drmq_client *c, bool deletes) {
+        _cleanup_(change_done) struct change x = { .results = json_array(), .has_filter = true };
+        _cleanup_(selection_done) struct selection s = { .group = q->group, .topic = q->topic };
+        bool is_dry = false;
+        int r;
+
+        if (json_object_get(q->json, "jobs"))
+                return http_fail(
+                        q, 400, "\"jobs\" cannot be combined with \"filter\" or \"dry_run\".");
+        if (http_json_bool(q, "dry_run", &is_dry) < 0 || letter_filter_parse(q, &s) < 0)
+                return -EINVAL;
+        if (deletes && !is_dry && !s.sweep.ranges)
+                return http_fail(
+                        q,
+                        400,
+                        "Count the letters with \"dry_run\" first, and send the \"filter\" of that response.");
+
+        s.sweep.deletes = deletes;
+        s.sweep.deadline_usec =
+                now_monotonic_usec() + MIN(q->gateway->config.timeout_usec, SWEEP_USEC_MAX);
+        r = is_dry ? selection_count(&s, c) : selection_change(&s, c, on_result, &x);
+        if (r == 0 && s.sweep.n_ranges == 0)
+                r = check_group(q, c);
+        if (r < 0 || x.lacks_memory)
+                return change_reply(&x, q, c, r);
+        /* clang-format off */
+        return http_reply_json(q, 200, json_pack(
+                "{sO sb sI so}",
+                "results", x.results,
+                "more", r > 0,
+                "count", (json_int_t) (is_dry ? s.n_counted : x.n_done),
+                "filter", letter_filter_to_json(&s)));
+        /* clang-format on */
+}
+
+static int change_letters(struct http_request *q, drmq_client *c, bool deletes) {
+        if (http_query_allow(q, "") < 0 || http_json(q, "jobs filter dry_run") < 0)
+                return -EINVAL;
+        if (json_object_get(q->json, "filter") || json_object_get(q->json, "dry_run"))
+                return change_matching(q, c, deletes);
+        return change_for_group(q, c, deletes ? drmq_jobs_delete_dead : drmq_jobs_retry_dead);
+}
+
 static int retry_letters(struct http_request *q, drmq_client *c) {
-        return change_for_group(q, c, drmq_jobs_retry_dead);
+        return change_letters(q, c, /* deletes= */ false);
 }
 
 static int delete_letters(struct http_request *q, drmq_client *c) {
-        return change_for_group(q, c, drmq_jobs_delete_dead);
+        return change_letters(q, c, /* deletes= */ true);
 }
 
 static const struct route routes[] = {

@@ -23,6 +23,7 @@
 #include "cli/writer.h"
 #include "dlq/job-text.h"
 #include "dlq/redrive.h"
+#include "drmqctl/groups/dlq-filter.h"
 #include "drmqctl/groups/dlq.h"
 #include "drmqctl/view.h"
 
@@ -725,6 +726,13 @@ const struct verb dlq_verbs[] = {
           "count dead letters by group and topic",
           dlq_list,
           .example = "dlq list billing" },
+        { "dlq errors",
+          "GROUP TOPIC",
+          "count dead letters by their kind of error",
+          dlq_errors,
+          .example = "dlq errors billing orders --since 2h",
+          .details = "dlq retry and dlq delete take the same options.",
+          .option_at = dlq_filter_option_at },
         { "dlq show",
           "GROUP TOPIC",
           "show dead letters and why they failed",

@@ -11,12 +11,14 @@
 #include "api/jobs/unjoined.h"
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/text/plural.h"
 #include "base/text/text.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 #include "cli/writer.h"
 #include "dlq/job-text.h"
+#include "drmqctl/groups/dlq-filter.h"
 #include "drmqctl/groups/dlq.h"
 #include "drmqctl/groups/jobs.h"
 #include "drmqctl/view.h"
@@ -551,11 +553,47 @@ static int jobs_run(char **args, size_t n_args, void *userdata) {
         return change_for_group(userdata, "run", drmq_jobs_run, args, n_args);
 }
 
+static int change_matching(const struct view *v, const char *verb, char **args, size_t n_args) {
+        _cleanup_(selection_done) struct selection s = { .sweep.deletes = streq(verb, "delete") };
+        _cleanup_(change_done) struct change x = { .view = v, .verb = verb };
+        int r;
+
+        if (n_args > 2 || !dlq_filter_is_given()) {
+                log_error(
+                        "Either name the jobs, or select them with --task, --error, --kind, --since or --until");
+                return EXIT_USAGE;
+        }
+        r = dlq_filter_count(v, args, &s);
+        if (r != 0)
+                return r;
+        log_notice("%" PRIu64 " dead %s",
+                   s.n_counted,
+                   plural(s.n_counted, "letter matches", "letters match"));
+        if (s.n_counted == 0)
+                return EXIT_DONE;
+        r = view_confirm("Do you want to %s %" PRIu64 " %s of %s?",
+                         verb,
+                         s.n_counted,
+                         plural(s.n_counted, "job", "jobs"),
+                         s.topic);
+        if (r != 0)
+                return r;
+        r = change_finish(&x, selection_change(&s, v->client, on_result, &x));
+        if (r == EXIT_DONE && x.n_done < s.n_counted)
+                log_notice("%" PRIu64 " of them had been retried or deleted in the meantime",
+                           s.n_counted - x.n_done);
+        return r;
+}
+
 static int dlq_retry(char **args, size_t n_args, void *userdata) {
+        if (dlq_filter_is_given())
+                return change_matching(userdata, "retry", args, n_args);
         return change_for_group(userdata, "retry", drmq_jobs_retry_dead, args, n_args);
 }
 
 static int dlq_delete(char **args, size_t n_args, void *userdata) {
+        if (dlq_filter_is_given() || n_args == 2)
+                return change_matching(userdata, "delete", args, n_args);
         return change_for_group(userdata, "delete", drmq_jobs_delete_dead, args, n_args);
 }
 
@@ -580,6 +618,8 @@ static const struct verb_option show_options[] = {
 
 #define JOB_HELP                                                                                   \
         "A JOB is [PARTITION:]OFFSET, or the id that it was sent with. Write id:4711 for an id that looks like a position."
+#define FILTER_HELP                                                                                \
+        " With a filter, it counts the letters first. It then asks for confirmation on a terminal, and otherwise needs --yes."
 
 const struct verb jobs_verbs[] = {
         { "jobs list",
@@ -627,14 +667,16 @@ const struct verb jobs_verbs[] = {
           dlq_retry,
           .example = "dlq retry billing orders 17",
           .details = JOB_HELP
-          " Without a JOB, all dead letters are retried. Each gets a new offset, which no other reader receives.",
-          .options = yes_options },
+          " Without a JOB or a filter, all dead letters are retried. Each gets a new offset, which no other reader receives." FILTER_HELP,
+          .options = yes_options,
+          .option_at = dlq_filter_option_at },
         { "dlq delete",
-          "GROUP TOPIC JOB...",
-          "delete single dead letters",
+          "GROUP TOPIC [JOB...]",
+          "delete single dead letters, or those that match a filter",
           dlq_delete,
           .example = "dlq delete billing orders 17",
-          .details = JOB_HELP,
-          .options = yes_options },
+          .details = JOB_HELP FILTER_HELP,
+          .options = yes_options,
+          .option_at = dlq_filter_option_at },
         {},
 };

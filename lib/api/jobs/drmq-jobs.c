@@ -10,6 +10,7 @@
 #include "api/jobs/job-lookup.h"
 #include "api/jobs/job-outlines.h"
 #include "api/jobs/letter-copy.h"
+#include "api/jobs/letter-sweep.h"
 #include "api/jobs/unjoined.h"
 #include "api/topics.h"
 #include "base/alloc.h"
@@ -290,7 +291,8 @@ struct change {
         const char *group, *topic;
         drmq_job_handler_t handler;
         void *userdata;
-        bool is_stopped; /* by the handler */
+        bool is_stopped;            /* by the handler */
+        struct letter_sweep *sweep; /* or NULL */
 
         struct drmq_job_id *wanted; /* sorted, each once */
         bool *is_found;             /* of each wanted one, among the dead letters */
@@ -500,7 +502,8 @@ static int retry_strays(struct change *x, const struct drmq_partition_info *p) {
         int r = letter_copier_init(&copier, x->client, x->group, x->topic, p);
 
         x->is_copy = true;
-        for (size_t i = 0; r >= 0 && !x->is_stopped && i < x->n_strays; i++)
+        /* A sweep does not come back to these letters. */
+        for (size_t i = 0; r >= 0 && (x->sweep || !x->is_stopped) && i < x->n_strays; i++)
                 r = retry_stray(x, &copier, x->strays + i);
         x->is_copy = false;
         x->n_strays = 0;
@@ -527,6 +530,20 @@ static bool take_wanted(struct change *x, const struct drmq_job_id *id) {
         return true;
 }
 
+static bool sweep_selects(const struct letter_sweep *sweep, const Drmq__Proto__Job *m) {
+        const struct drmq_job job = {
+                .id = { m->partition, m->offset },
+                .time_ms = m->time_ms,
+                .exit_status = m->has_status ? (int) MIN(m->exit_status, (uint32_t) INT32_MAX) : -1,
+                .error = m->text.data,
+                .error_size = m->text.len,
+        };
+        char task[RUN_TEXT_MAX + 1];
+
+        (void) run_text_format((struct run_text){ m->task.data, m->task.len }, task, sizeof(task));
+        return sweep->selects(&job, task, sweep->userdata);
+}
+
 static int on_letters(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__JobListResponse *m = (const void *) answer;
         struct scan *s = userdata;
@@ -542,7 +559,7 @@ static int on_letters(int r, const ProtobufCMessage *answer, void *userdata) {
                         s->next = m->job[i]->letter_offset;
                         break;
                 }
-                if (take_wanted(x, &id)) {
+                if (x->sweep ? sweep_selects(x->sweep, m->job[i]) : take_wanted(x, &id)) {
                         x->offsets[x->n] = m->job[i]->letter_offset;
                         x->ids[x->n++] = id;
                 }
@@ -550,8 +567,16 @@ static int on_letters(int r, const ProtobufCMessage *answer, void *userdata) {
         return 0;
 }
 
-static int change_letters_of(struct change *x, const struct drmq_partition_info *p) {
-        struct scan s = { .change = x, .next = p->first_offset, .end = p->next_offset };
+static struct letter_range whole_range(const struct drmq_partition_info *p) {
+        return (struct letter_range){ p->id, p->first_offset, p->first_offset, p->next_offset };
+}
+
+static int
+change_range(struct change *x, const struct drmq_partition_info *p, struct letter_range *range) {
+        struct scan s = { .change = x,
+                          .next = MAX(range->next, p->first_offset),
+                          .end = range->end };
+        bool is_sparse = x->n_wanted > 0;
         int r = 0;
 
         while (r >= 0 && !x->is_stopped && s.next < s.end) {
@@ -560,14 +585,28 @@ static int change_letters_of(struct change *x, const struct drmq_partition_info 
                 q.partition_id = p->id;
                 q.state = DRMQ__PROTO__JOB_STATE__JOB_DEAD;
                 q.from_offset = s.next;
-                q.limit = x->n_wanted > 0 ? JOB_LIST_MAX : JOB_CHANGE_MAX;
+                q.limit = is_sparse ? JOB_LIST_MAX : JOB_CHANGE_MAX;
                 r = call_leader(x->client, p, FRAME_JOB_LIST, &q, on_letters, &s);
+                is_sparse = x->n_wanted > 0 || x->n < q.limit / (JOB_LIST_MAX / JOB_CHANGE_MAX);
                 if (r >= 0)
                         r = change_send(x, p);
                 if (r >= 0 && x->n_strays > 0)
                         r = retry_strays(x, p);
+                x->is_stopped |= x->sweep && now_monotonic_usec() >= x->sweep->deadline_usec;
         }
+        range->next = MIN(s.next, s.end);
         return r;
+}
+
+static int change_letters_of(struct change *x, const struct drmq_partition_info *p) {
+        struct letter_range whole = whole_range(p);
+
+        if (!x->sweep)
+                return change_range(x, p, &whole);
+        for (size_t i = 0; i < x->sweep->n_ranges; i++)
+                if (x->sweep->ranges[i].partition_id == p->id)
+                        return change_range(x, p, x->sweep->ranges + i);
+        return 0;
 }
 
 /* Returns the outcome for a job that has no dead letter. */
@@ -610,6 +649,14 @@ static int change_letters(struct change *x, const struct drmq_partition_info *so
                 partitions = mem_dup(t->partitions, n * sizeof(*partitions));
                 if (!partitions)
                         return client_no_memory(x->client);
+        }
+        if (r >= 0 && x->sweep && !x->sweep->ranges) {
+                x->sweep->ranges = new (struct letter_range, n + 1);
+                if (!x->sweep->ranges)
+                        return client_no_memory(x->client);
+                x->sweep->n_ranges = n;
+                for (size_t i = 0; i < n; i++)
+                        x->sweep->ranges[i] = whole_range(partitions + i);
         }
         for (size_t i = 0; r >= 0 && i < n; i++)
                 r = change_letters_of(x, partitions + i);
@@ -665,6 +712,31 @@ static int change(drmq_client *c,
         x.is_following = true;
         if (r >= 0 && x.n_retries > 0 && !x.is_stopped)
                 r = change_all(&x, x.retries, x.n_retries);
+        return r < 0 ? r : x.is_stopped;
+}
+
+int client_sweep_letters(drmq_client *c,
+                         const char *group,
+                         const char *topic,
+                         struct letter_sweep *sweep,
+                         drmq_job_handler_t handler,
+                         void *userdata) {
+        _cleanup_(change_done) struct change x = {
+                .client = c,
+                .action = sweep->deletes ? DRMQ__PROTO__JOB_ACTION__JOB_DELETE
+                                         : DRMQ__PROTO__JOB_ACTION__JOB_RETRY,
+                .group = group,
+                .topic = topic,
+                .handler = handler,
+                .userdata = userdata,
+                .sweep = sweep,
+        };
+        int r;
+
+        client_forget(c);
+        r = check_group_name(c, group);
+        if (r >= 0)
+                r = change_all(&x, /* jobs= */ NULL, 0);
         return r < 0 ? r : x.is_stopped;
 }
 

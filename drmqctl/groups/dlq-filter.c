@@ -1,0 +1,155 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "drmqctl/groups/dlq-filter.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/alloc.h"
+#include "base/logging.h"
+#include "cli/connect.h"
+#include "cli/exit-code.h"
+#include "dlq/error-kind.h"
+#include "dlq/job-text.h"
+#include "drmqctl/groups/dlq.h"
+
+#define KINDS_MAX 1000u
+
+static const char *arg_task, *arg_error, *arg_kind, *arg_since, *arg_until;
+
+bool dlq_filter_option_at(size_t i, struct verb_option *ret) {
+        static const struct verb_option options[] = {
+                { "task", "NAME", "only jobs of this task", .text = &arg_task },
+                { "error",
+                  "TEXT",
+                  "only errors that contain TEXT, in any case",
+                  .text = &arg_error },
+                { "kind", "KIND", "only errors of this kind, from dlq errors", .text = &arg_kind },
+                { "since",
+                  "TIME",
+                  "only jobs that died from this time on, or this long ago",
+                  .text = &arg_since },
+                { "until",
+                  "TIME",
+                  "only jobs that died up to this time, or this long ago",
+                  .text = &arg_until },
+        };
+
+        if (i >= ELEMENTSOF(options))
+                return false;
+        *ret = options[i];
+        return true;
+}
+
+bool dlq_filter_is_given(void) {
+        return arg_task || arg_error || arg_kind || arg_since || arg_until;
+}
+
+/* Returns what is wrong with the options, or NULL. */
+static const char *parse_filter(struct failure_filter *f) {
+        *f = (struct failure_filter){ .task = arg_task, .error = arg_error, .kind = arg_kind };
+        if (arg_task && !arg_task[0])
+                return "Option --task is empty";
+        if (arg_since && job_time_parse(arg_since, &f->since_ms) < 0)
+                return "Option --since must be " JOB_TIME_RULE;
+        if (arg_until && job_time_parse(arg_until, &f->until_ms) < 0)
+                return "Option --until must be " JOB_TIME_RULE;
+        if (arg_until && f->since_ms > f->until_ms)
+                return "The time of --since is after that of --until";
+        return failure_filter_check(f);
+}
+
+int dlq_filter_count(const struct view *v, char **args, struct selection *s) {
+        const char *problem = parse_filter(&s->filter);
+        int r;
+
+        if (problem) {
+                log_error("%s", problem);
+                return EXIT_USAGE;
+        }
+        s->group = args[0];
+        s->topic = args[1];
+        s->sweep.deadline_usec = USEC_INFINITY;
+        r = selection_count(s, v->client);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot count the dead letters");
+        return s->sweep.n_ranges == 0 ? none_there(v, args[0], args[1]) : 0;
+}
+
+struct tally {
+        struct kind_row {
+                struct error_kind kind;
+                char task[RUN_TEXT_MAX + 1]; /* empty unless all letters have this one */
+                uint64_t n;
+                int64_t first_ms, last_ms;
+        } rows[KINDS_MAX];
+        size_t n_rows;
+        uint64_t n_left_out;
+};
+
+static void tally_add(const struct drmq_job *job, const char *task, void *userdata) {
+        struct tally *t = userdata;
+        struct kind_row *row = t->rows;
+        struct error_kind kind;
+
+        error_kind_of(job->error, job->error_size, job->exit_status, &kind);
+        while (row < t->rows + t->n_rows && !streq(row->kind.id, kind.id))
+                row++;
+        if (row == t->rows + KINDS_MAX) {
+                t->n_left_out++;
+                return;
+        }
+        if (row->n++ == 0) {
+                t->n_rows++;
+                row->kind = kind;
+                row->first_ms = job->time_ms;
+                (void) snprintf(row->task, sizeof(row->task), "%s", task);
+        } else if (!streq(row->task, task))
+                row->task[0] = '\0';
+        row->first_ms = MIN(row->first_ms, job->time_ms);
+        row->last_ms = MAX(row->last_ms, job->time_ms);
+}
+
+static int row_compare(const void *a, const void *b) {
+        const struct kind_row *x = a, *y = b;
+
+        return CMP(y->n, x->n) ?: strcmp(x->kind.line, y->kind.line);
+}
+
+int dlq_errors(char **args, _unused_ size_t n_args, void *userdata) {
+        static const struct output_column columns[] = {
+                { "KIND", "kind", OUTPUT_TEXT },        { "JOBS", "count", OUTPUT_NUMBER },
+                { "FIRST", "first_time", OUTPUT_TIME }, { "LAST", "last_time", OUTPUT_TIME },
+                { "TASK", "task", OUTPUT_TEXT },        { "ERROR", "error", OUTPUT_TEXT },
+                { "PLACE", "place", OUTPUT_TEXT },
+        };
+        _cleanup_(mem_freep) struct tally *t = new0(struct tally, 1);
+        _cleanup_(selection_done) struct selection s = { .on_counted = tally_add, .userdata = t };
+        _cleanup_(output_freep) struct output *o = NULL;
+        const struct view *v = userdata;
+        int r;
+
+        if (!t || output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
+                return log_oom();
+        r = dlq_filter_count(v, args, &s);
+        if (r != 0)
+                return r;
+        qsort(t->rows, t->n_rows, sizeof(*t->rows), row_compare);
+        for (const struct kind_row *row = t->rows; row < t->rows + t->n_rows; row++) {
+                output_text(o, row->kind.id);
+                output_number(o, row->n);
+                output_time(o, row->first_ms);
+                output_time(o, row->last_ms);
+                output_text(o, row->task[0] ? row->task : NULL);
+                output_text(o, row->kind.line[0] ? row->kind.line : NULL);
+                output_text(o, row->kind.place[0] ? row->kind.place : NULL);
+        }
+        r = view_show(v, o);
+        if (r < 0 || t->n_left_out == 0)
+                return r;
+        log_warning("Only %u kinds are shown, which leaves out %" PRIu64
+                    " of the letters. Use --task, --error or --since",
+                    KINDS_MAX,
+                    t->n_left_out);
+        return EXIT_PARTLY;
+}
