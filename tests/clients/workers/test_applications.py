@@ -248,7 +248,7 @@ def test_reload(shop):
 
     file = Path(shop.pick("shop.py", "shop.mts"))
     text = blocks(shop.pick("python", "js")) + shop.pick(
-        "import threading\napp.task(name='t')(lambda: print('begun') or threading.Event().wait())",
+        "from waiting import until\napp.task(name='t')(lambda: print('begun') or until(lambda: False))",
         "app.task('t', () => new Promise<void>((r) => setTimeout(r, 600e3, console.log('begun'))));")
     file.write_text(text)
     shop.spawn(shop.pick(*blocks("sh").splitlines()))
@@ -256,7 +256,7 @@ def test_reload(shop):
     until(lambda: "begun" in log())
     file.write_text(text + "\n(")
     until(lambda: "Cannot load" in log())
-    file.write_text(text.replace("600", "0").replace(".wait()", ".set()").replace("Cleaning up", "Reloaded"))
+    file.write_text(text.replace("600", "0").replace("False", "True").replace("Cleaning up", "Reloaded"))
     job.result(60)
     until(shop.schedules)
     ctl("schedules run shop.cleanup")
