@@ -496,11 +496,13 @@ class Library(Interface):
 
     @contextlib.contextmanager
     def on_dead(self, user: str, queue: Queue, target: str) -> Iterator[None]:
+        self.proxy.worked_queue = f"dlq.{queue.group}.{queue}"
         self.call("on_dead", user, queue, target=target)
         try:
             yield
         finally:
             self.call("stop", user, queue)
+            self.proxy.worked_queue = None
             waiting.until(lambda: not self.proxy.active, LIMIT)
 
     def show(self, user: str, queue: Queue, text: str | int) -> dict[str, Any]:
