@@ -30,3 +30,9 @@ last_night() {
         start_gateway
         scenario queues
 }
+
+@test "after a realistic day, names keep their ends, three errors form three groups, and workers are listed" {
+        # shellcheck disable=SC2016 # day.py sets the variable
+        "$BATS_TEST_DIRNAME/../lib/day.py" --runs 3000 --failing 0.05 -- \
+                sh -c 'url=$DRMQ_URL node "$0"' "$BATS_TEST_DIRNAME/../../drmq-gateway/web/tests/day.js" 3>&-
+}

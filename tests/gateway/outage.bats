@@ -119,3 +119,14 @@ reject() { # N REASON
         http POST "$queue/dead-letters/delete" -d @counted
         replies 200 '.count == 0'
 }
+
+@test "the examples of the guide work" {
+        send 2
+        reject 1 ConnectionRefusedError
+        reject 1 TimeoutError
+        wait_until has_dead 2
+        awk '/^```/ { inside = $0 == "```sh"; next } inside' "$BATS_TEST_DIRNAME/../../docs/jobs/outages.md" |
+                sed -E "s/workers/g/; s/mail/$topic/; s/dlq (retry|delete).*/& --yes/" >guide
+        url=$url bash -e guide
+        has_dead 0
+}

@@ -99,11 +99,11 @@ await scenario("", async (page) => {
   // Retry the jobs that one outage killed, and no others.
   await journey(4, async () => {
     await link(page, "Failures").click();
-    await shows(region(page, "Failures").getByRole("listitem").first(), /shop.welcome\s+300 jobs.*ConnectionRefusedError/s);
+    await shows(region(page, "Failures").getByRole("listitem").first(), /2 tasks\s+301 jobs.*ConnectionRefusedError.*shop.welcome\s+300 jobs/s);
     await fitsPhone(page, "failures");
-    await button(page, "Retry all 300").click();
-    await button(dialog, "Retry all 300").click();
-    await shows(main, /300 jobs queued again/);
+    await button(page, "Retry all 301").click();
+    await button(dialog, "Retry all 301").click();
+    await shows(main, /301 jobs queued again/);
   });
-  assert.deepEqual([await counted("ready"), await counted("dead")], ["300", "3"]);
+  assert.deepEqual([await counted("ready"), await counted("dead")], ["301", "2"]);
 });

@@ -75,9 +75,11 @@ await scenario("jobs", async (page) => {
   await send("bulk", times(1000, (i) => job("shop.sync", i)));
   await send("bulk", times(5, (i) => job("shop.sync", i)));
   await work("bulk", 1005, { reason: "OSError: down", reject: true });
-  await page.route("**/dead-letters/retry", (route) => post(`${queue("bulk")}/dead-letters/delete`, { jobs: ["0:7"] }).then(() => route.continue()), { times: 1 });
   await go(page, "jobs/failures?topic=bulk");
-  await act(page, main, "Retry all 1,005");
+  await button(main, "Retry all 1,005").click();
+  await shows(page.getByRole("dialog"), /1,005 jobs of bulk/);
+  await post(`${queue("bulk")}/dead-letters/delete`, { jobs: ["0:7"] });
+  await button(page.getByRole("dialog"), "Retry all 1,005").click();
   await shows(main, /1,004 of 1,005 jobs queued again. The others were not.*No dead jobs/s);
 
   await work("secrets", 1);

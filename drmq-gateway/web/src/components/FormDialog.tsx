@@ -10,6 +10,7 @@ interface Props {
   action: string;
   /** For an action that destroys data: the name that the user must type first. Also colors the button. */
   confirmName?: string;
+  isDisabled?: boolean;
   /** The dialog closes if this succeeds, and shows the error if it fails. */
   onSubmit: (field: (name: string) => string, isChanged: (name: string) => boolean) => Promise<unknown>;
   onClose: () => void;
@@ -17,7 +18,7 @@ interface Props {
 }
 
 /** A modal form or confirmation. The browser keeps the focus inside it, and Escape closes it. */
-export function FormDialog({ title, action, confirmName, onSubmit, onClose, children }: Props) {
+export function FormDialog({ title, action, confirmName, isDisabled, onSubmit, onClose, children }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
   const initial = useRef(new FormData());
   const titleId = useId();
@@ -58,7 +59,7 @@ export function FormDialog({ title, action, confirmName, onSubmit, onClose, chil
           <button type="button" className="button" onClick={() => dialog.current?.close()}>
             Cancel
           </button>
-          <button className={`button ${confirmName === undefined ? "primary" : "danger"}`} disabled={isBusy || (confirmName !== undefined && typed !== confirmName)}>
+          <button className={`button ${confirmName === undefined ? "primary" : "danger"}`} disabled={isBusy || isDisabled || (confirmName !== undefined && typed !== confirmName)}>
             {action}
           </button>
         </div>

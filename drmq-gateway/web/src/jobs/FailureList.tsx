@@ -1,45 +1,44 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState } from "react";
+import { ActionButton } from "../components/ActionButton";
 import { Badge } from "../components/Badge";
 import { Card } from "../components/Card";
 import { Empty } from "../components/Empty";
 import { Entry } from "../components/Entry";
 import { Notice } from "../components/Notice";
 import { Pager, usePages } from "../components/Pager";
+import { SearchField } from "../components/SearchField";
 import { Segments } from "../components/Segments";
 import { count, dateTime, plural, sum } from "../format";
 import { useParameter, useQuery } from "../hooks";
-import { listFailures, type Change, type FailureGroup, type JobQuery, type Queue } from "./api";
+import type { Change, Queue } from "./api";
+import { loadFailures, type Failure, type Start } from "./failures";
 import { Filters } from "./Filters";
-import { JobActions } from "./JobActions";
+import { JobActions, letterNeeds } from "./JobActions";
 import { jobLink, viewLink } from "./links";
-import { fromEach, isChosen, listQueues, queueKey, STATES, type QueueRow } from "./queues";
+import { isChosen, queueKey, STATES, type QueueRow } from "./queues";
+import { SweepDialog, type Sweep } from "./SweepDialog";
+import { TaskName } from "./TaskName";
 import { useFilter } from "./useFilter";
 
-type Start = Queue & { cursor?: string };
-
 const GROUPS_PER_PAGE = 50;
-
-async function loadFailures({ starts, ...query }: JobQuery & { starts: Start[] | undefined }, signal: AbortSignal) {
-  const queues: Start[] = starts ?? (await listQueues(signal)).queues.filter((queue) => isChosen(queue, query) && queue.counts[query.state] !== 0);
-  const next: Start[] = [];
-  const { rows, problem } = await fromEach(queues, async ({ topic, group, cursor }) => {
-    const { failures, next_cursor } = await listFailures({ ...query, topic, group, cursor }, signal);
-    if (next_cursor) next.push({ topic, group, cursor: next_cursor });
-    return failures.map((failure) => ({ ...failure, topic, group }));
-  });
-  return { rows: rows.sort((a, b) => b.count - a.count), problem, next };
-}
+const TASKS_SHOWN = 3;
+/** Each refresh reads every job, so more than this many are refreshed less often. */
+const MANY_JOBS = 10_000;
 
 export function FailureList({ queues, onChange }: { queues: QueueRow[]; onChange: () => void }) {
   const [filter, setFilter] = useFilter();
   const [chosenState, setState] = useParameter("state");
   const state = chosenState === "retrying" ? "retrying" : "dead";
-  const pages = usePages<{ starts: Start[] | undefined; skip: number }>([filter, state]);
+  const [typed, setTyped] = useParameter("error");
+  const text = typed.trim();
+  const pages = usePages<{ starts: Start[] | undefined; skip: number }>([filter, state, text]);
   const { starts, skip = 0 } = pages.start ?? {};
-  const { data, error, reload } = useQuery(loadFailures, { ...filter, state, starts }, 10_000);
-  const [change, setChange] = useState<Change>();
   const chosen = queues.filter((queue) => isChosen(queue, filter));
+  const intervalMs = sum(chosen, (queue) => queue.counts[state] ?? 0) > MANY_JOBS ? 60_000 : 10_000;
+  const { data, error, reload } = useQuery(loadFailures, { ...filter, error: text, state, starts }, intervalMs);
+  const [change, setChange] = useState<Change>();
+  const [sweep, setSweep] = useState<Sweep>();
   const options = STATES.slice(-2).reverse().map(([id, title]) => [id, chosen.some((queue) => queue.counts[id] === null) ? title : `${title} ${count(sum(chosen, (queue) => queue.counts[id] ?? 0))}`] as const);
   const rows = data?.rows.slice(skip, skip + GROUPS_PER_PAGE);
   const next = data && data.rows.length > skip + GROUPS_PER_PAGE ? { starts, skip: skip + GROUPS_PER_PAGE } : data?.next.length ? { starts: data.next, skip: 0 } : undefined;
@@ -50,37 +49,65 @@ export function FailureList({ queues, onChange }: { queues: QueueRow[]; onChange
     onChange();
   }
 
-  function entry({ topic, group, task, error, jobs, first_at, last_at }: FailureGroup & Queue) {
+  function sweepButtons(failures: Queue[], what: string, kind?: string) {
+    const affected = [...new Map(failures.map(({ topic, group }) => [queueKey({ topic, group }), { topic, group }])).values()];
+    const conditions = Object.entries({ task: filter.task, since: filter.since, until: filter.until, error: text, kind }).filter(([, value]) => value);
+    return (["Retry", "Delete"] as const).map((verb) => (
+      <ActionButton
+        key={verb}
+        className={verb === "Delete" ? "button destructive" : "button"}
+        needs={affected.flatMap((queue) => letterNeeds(queue, verb === "Delete"))}
+        onClick={() => setSweep({ verb, queues: affected, filter: Object.fromEntries(conditions) })}
+      >
+        {verb} {what}
+      </ActionButton>
+    ));
+  }
+
+  function entry({ topic, group, tasks, error, kind, place, jobs, first_at, last_at }: Failure) {
     const times = [...new Set([first_at, last_at].filter(Boolean).map(dateTime))].join(" to ");
+    const top = [...tasks].sort((a, b) => b[1] - a[1]).slice(0, TASKS_SHOWN);
     return (
       <Entry
-        key={JSON.stringify([queueKey({ topic, group }), task, error?.replace(/\d+/g, "0")])}
-        name={task ?? "No task name"}
-        href={viewLink("list", { ...filter, topic, group, state, task: task ?? "" })}
+        key={`${queueKey({ topic, group })}/${kind}`}
+        name={tasks.size > 1 ? plural(tasks.size, "task") : top[0]?.[0] || "No task name"}
+        href={viewLink("list", { ...filter, topic, group, state, kind })}
         badge={<Badge tone={state === "dead" ? "bad" : "warn"}>{plural(jobs.length, "job")}</Badge>}
         facts={[`${topic} (${group})`, times && `${state === "dead" ? "died" : "sent"} ${times}`]}
-        problem={error ?? "No error was reported."}
+        problem={`${error ?? "No error was reported."}${place ? `\n  at ${place}` : ""}`}
         actions={
           <>
             <a className="button" href={jobLink(topic, jobs[0] ?? "", group)}>{jobs.length > 1 ? "Open one" : "Open"}</a>
-            <JobActions queue={{ topic, group }} state={state} jobs={jobs} name={plural(jobs.length, "job")} onChange={changed} />
+            {state === "dead" && sweepButtons([{ topic, group }], jobs.length > 1 ? `all ${count(jobs.length)}` : "", kind)}
+            {state !== "dead" && <JobActions queue={{ topic, group }} state={state} jobs={jobs} name={plural(jobs.length, "job")} onChange={changed} />}
           </>
         }
-      />
+      >
+        {tasks.size > 1 && top.map(([task, n]) => (
+          <div key={task} className="entry-line">
+            {task ? <button className="text-button" onClick={() => setFilter({ task })}><TaskName name={task} /></button> : <i>No task name</i>}
+            <small>{plural(n, "job")}</small>
+          </div>
+        ))}
+        {tasks.size > top.length && <small>and {plural(tasks.size - top.length, "other task")}</small>}
+      </Entry>
     );
   }
 
   return (
-    <Card title="Failures" hint="Grouped by task and error" actions={<Segments label="State" options={options} value={state} onChange={setState} />}>
-      <Filters queues={queues} hasAll filter={filter} rows={data?.rows} onChange={setFilter}>
+    <Card title="Failures" hint="Grouped by the kind of error" actions={<Segments label="State" options={options} value={state} onChange={setState} />}>
+      <Filters queues={queues} hasAll filter={filter} rows={data?.rows.flatMap((row) => [...row.tasks.keys()].map((task) => ({ task })))} onChange={setFilter}>
+        <SearchField label="Text in the error" value={typed} onChange={setTyped} />
+        {state === "dead" && !!data?.rows.length && sweepButtons([...data.rows, ...data.next], "all that match")}
         <Pager pages={pages} next={next} />
       </Filters>
       <Notice>{error ?? data?.problem}</Notice>
       <Notice tone={change?.isComplete ? "good" : "warn"}>{change?.text}</Notice>
       <Notice tone="warn">{!!data?.next.length && `There are too many ${state} jobs to group at once. Later pages have the rest.`}</Notice>
       {!data && !error && <Empty icon="clock" title="Loading" />}
-      {rows?.length === 0 && !data?.problem && <Empty icon="check" title={next || pages.start ? "No jobs on this page" : `No ${state} jobs${filter.task || filter.since ? " match" : ""}`} />}
+      {rows?.length === 0 && !data?.problem && <Empty icon="check" title={next || pages.start ? "No jobs on this page" : `No ${state} jobs${filter.task || filter.since || text ? " match" : ""}`} />}
       <ul>{rows?.map(entry)}</ul>
+      {sweep && <SweepDialog sweep={sweep} onChange={changed} onClose={() => setSweep(undefined)} />}
     </Card>
   );
 }

@@ -18,6 +18,10 @@ interface Props {
 const PERIODS = [["", "Any time"], ["15min", "Last 15 minutes"], ["1h", "Last hour"], ["24h", "Last 24 hours"]];
 const CUSTOM = "custom";
 const HOUR_MS = 3_600_000;
+const NAME_FITS = 28;
+
+/** A select cuts off the end of a long name, so the function goes before its module. */
+const endFirst = (name: string) => (name.length > NAME_FITS ? name.replace(/^(.+)[./:]([^./:]+)$/, "$2 ($1)") : name);
 
 export function Filters({ queues, hasAll, filter, rows = [], onChange, children }: Props) {
   const { topic, group, task, since, until } = filter;
@@ -44,7 +48,7 @@ export function Filters({ queues, hasAll, filter, rows = [], onChange, children 
         <option value="">All tasks</option>
         {tasks.map((name) => (
           <option key={name} value={name}>
-            {name}
+            {endFirst(name)}
           </option>
         ))}
       </select>

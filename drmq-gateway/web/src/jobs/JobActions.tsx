@@ -23,16 +23,18 @@ const ACTIONS: Partial<Record<FoundJob["state"], JobAction[]>> = {
   dead: ["dead-letters/retry", "dead-letters/delete"],
 };
 
+export const letterNeeds = ({ group, topic }: Queue, deletes: boolean): Need[] =>
+  deletes ? [["manage", "topic", deadLetterTopic(group, topic)]] : [["read", "topic", deadLetterTopic(group, topic)], ["write", "topic", topic]];
+
 /** The buttons for one job, or for several in the same state. Without a group, a job can only be cancelled. */
 export function JobActions({ queue, state, jobs, name, onChange }: Props) {
   const { group, topic } = queue;
-  const letters = deadLetterTopic(group, topic);
   const all = jobs.length > 1 ? ` all ${count(jobs.length)}` : "";
   const actions: Record<JobAction, { action: string; effect: string; needs: Need[] }> = {
     "jobs/run": { action: `Run${all} now`, effect: `become due now, for the group ${group} only.`, needs: [["manage", "group", group]] },
     "jobs/cancel": { action: all ? "Cancel all" : "Cancel job", effect: `not be delivered to any work queue of ${topic} again. The worker of a running job is notified.`, needs: [["write", "topic", topic]] },
-    "dead-letters/retry": { action: `Retry${all}`, effect: `be queued again in ${topic}, for the group ${group} only.`, needs: [["read", "topic", letters], ["write", "topic", topic]] },
-    "dead-letters/delete": { action: all ? "Delete all" : "Delete", effect: "be discarded permanently.", needs: [["manage", "topic", letters]] },
+    "dead-letters/retry": { action: "Retry", effect: `be queued again in ${topic}, for the group ${group} only.`, needs: letterNeeds(queue, false) },
+    "dead-letters/delete": { action: "Delete", effect: "be discarded permanently.", needs: letterNeeds(queue, true) },
   };
 
   return ACTIONS[state]

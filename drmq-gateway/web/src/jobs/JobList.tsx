@@ -20,12 +20,13 @@ export function JobList({ queues, onChange }: { queues: QueueRow[]; onChange: ()
   const [chosen, setFilter] = useFilter();
   const [chosenState, setState] = useParameter("state");
   const [typed, setTyped] = useParameter("text");
+  const [kind, setKind] = useParameter("kind");
   const [change, setChange] = useState<Change>();
   const [state, stateTitle] = STATES.find(([id]) => id === chosenState) ?? (["ready", "Waiting"] as const);
   const candidates = queues.filter((row) => isChosen(row, chosen));
   const queue = candidates.find((row) => row.counts[state]) ?? candidates[0];
   const { topic, group } = queue ?? chosen;
-  const query = { ...chosen, topic, group, state, text: typed.trim() };
+  const query = { ...chosen, topic, group, state, kind, text: typed.trim() };
   const pages = usePages<{ cursor?: string; skip: number }>(query);
   const { cursor, skip = 0 } = pages.start ?? {};
   const { data, error, reload } = useQuery(searchJobs, topic && group ? { ...query, cursor } : undefined, isFiltered(query) ? 15_000 : 3000);
@@ -38,6 +39,11 @@ export function JobList({ queues, onChange }: { queues: QueueRow[]; onChange: ()
     if (topic !== chosen.topic || group !== chosen.group) setFilter({ topic, group });
   });
 
+  function chooseState(id: string) {
+    setKind("");
+    setState(id);
+  }
+
   function changed(result: Change) {
     setChange(result);
     reload();
@@ -45,9 +51,10 @@ export function JobList({ queues, onChange }: { queues: QueueRow[]; onChange: ()
   }
 
   return (
-    <Card title="Jobs" actions={<Segments label="State" options={options} value={state} onChange={setState} />}>
+    <Card title="Jobs" actions={<Segments label="State" options={options} value={state} onChange={chooseState} />}>
       <Filters queues={queues} filter={query} rows={data?.jobs} onChange={setFilter}>
         <SearchField label="Id, argument or error" value={typed} onChange={setTyped} />
+        {kind && <button className="button" onClick={() => setKind("")}>Show all kinds of errors</button>}
         {state === "dead" && queue && queue.counts.dead !== 0 && <RedriveButton queue={queue} onChange={changed} />}
         <Pager pages={pages} next={next} />
       </Filters>

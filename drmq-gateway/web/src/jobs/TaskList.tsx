@@ -13,6 +13,7 @@ import { viewLink } from "./links";
 import { queueKey } from "./queues";
 import { QueueSelect } from "./QueueSelect";
 import { PERIODS, TaskCharts } from "./TaskCharts";
+import { TaskName } from "./TaskName";
 import { useFilter } from "./useFilter";
 
 const time = (title: string, field: Extract<keyof TaskRow, `${string}_ms`>): Column<TaskRow> => ({ title, sort: (row) => row[field] ?? -1, cell: (row) => elapsed(row[field]), isNumber: true });
@@ -41,15 +42,15 @@ export function TaskList({ queues }: { queues: Queue[] }) {
           descendingBy="Total time"
           empty={!error && <Empty icon="clock" title={data ? "No task has run in this period" : "Loading"} />}
           columns={[
-            { title: "Task", sort: (row) => row.task ?? "", cell: (row) => <a href={viewLink(row.task ? "task" : "history", scope(row))} title={row.task ?? undefined}>{row.task ?? <i>No task name</i>}</a>, width: "18%" },
-            { title: "Queue", sort: queueKey, cell: (row) => <>{row.topic} <small>{row.group}</small></>, width: "13%", isWide: true },
+            { title: "Task", sort: (row) => row.task ?? "", cell: (row) => <a href={viewLink(row.task ? "task" : "history", scope(row))}>{row.task ? <TaskName name={row.task} /> : <i>No task name</i>}</a>, width: "24%" },
+            { title: "Queue", sort: queueKey, cell: (row) => <>{row.topic} <small>{row.group}</small></>, width: "11%", isWide: true },
             { title: "Runs", sort: (row) => row.runs, cell: (row) => count(row.runs), isNumber: true },
             { title: "Failures", sort: (row) => row.failures, cell: (row) => (row.failures ? <a className="failed" href={viewLink("history", { ...scope(row), outcome: "failed" })}>{count(row.failures)}</a> : "0"), isNumber: true },
             time("Wait", "mean_wait_ms"),
             time("p50", "p50_ms"),
             time("p99", "p99_ms"),
             time("Longest", "max_ms"),
-            { ...time("Total time", "total_ms"), cell: (row) => <Bar fraction={(row.total_ms ?? 0) / highest} label={elapsed(row.total_ms)} />, width: "18%" },
+            { ...time("Total time", "total_ms"), cell: (row) => <Bar fraction={(row.total_ms ?? 0) / highest} label={elapsed(row.total_ms)} />, width: "16%" },
           ]}
         />
       </Card>

@@ -31,7 +31,7 @@ export type Statistics = Responses["listTasks"];
 export type TaskRow = Statistics["tasks"][number];
 export type FailureGroup = Responses["listFailures"]["failures"][number];
 export type BatchRow = Responses["listBatches"]["batches"][number];
-export type JobQuery = Filter & Paging & { state: JobState };
+export type JobQuery = Filter & Paging & { state: JobState; error?: string; kind?: string };
 export type RunQuery = Partial<Filter> & Paging & { topic: string; job?: string; failed?: true; outcome?: string; min_duration_ms?: number };
 
 export const withQuery = (path: string, query: object) => [path, queryString(Object.fromEntries(Object.entries(query).filter(([, value]) => value)))].filter(Boolean).join("?");

@@ -16,11 +16,13 @@ import { listQueues } from "../jobs/queues";
 import { RunList } from "../jobs/RunList";
 import { SearchResults } from "../jobs/SearchResults";
 import { TaskList } from "../jobs/TaskList";
+import { WorkerList } from "../jobs/WorkerList";
 
 const TABS = [
   ["queues", "Queues", QueueList],
   ["tasks", "Tasks", TaskList],
   ["failures", "Failures", FailureList],
+  ["workers", "Workers", WorkerList],
   ["list", "Browse", JobList],
   ["history", "History", RunList],
   ["batches", "Batches", BatchTable],
