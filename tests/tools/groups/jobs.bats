@@ -379,6 +379,7 @@ kill_all() { # N
         as worker drmqctl jobs list g "$topic" --state dead | grep -q 'no luck'
         denied worker write drmqctl dlq retry g "$topic"
         denied worker manage drmqctl dlq delete g "$topic" 0
+        denied worker manage drmqctl dlq delete g "$topic" --since 1h --yes
         drmqctl acl allow worker write --topic "$topic"
         as worker drmqctl dlq retry g "$topic"
         run --separate-stderr as worker drmqctl jobs cancel "$topic" 0 1
