@@ -83,6 +83,16 @@ def measure_load(postgres, node, scale):
                 idle.append(load()[1])
         show("Idle load with 50 forwarders, against one", idle[1] / idle[0], "2", f"{idle[1]:.2f}% of a core")
 
+        with psycopg.connect() as backup, forwarders(1):
+            backup.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+            rows = round(200_000 * scale)
+            sql(f"INSERT INTO drmq_outbox (queue, data) SELECT 'sent', n FROM generate_series(1, {rows}) n")
+            [(last,)] = sql("SELECT lastval()")
+            until(lambda: not sql(f"SELECT FROM drmq_outbox WHERE seq = {last}").rowcount, 300)
+            share = load(lambda: let_time_pass(30 * scale, "the load is measured, with that of the reports"))[1]
+        show("Percent of a core for an empty outbox while a snapshot is open", share, "3", f"after {rows} rows")
+        sql("TRUNCATE drmq_outbox")
+
         tool("topics", "create", "load", "denied", "--partitions", "1")
         tool("users", "add", "app", "--no-password")
         tool("acl", "allow", "app", "write", "--topic", "load")

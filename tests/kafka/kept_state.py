@@ -432,6 +432,12 @@ def balancing(t: str) -> Probe:
 
 
 @kind
+def outbox_reports(t: str) -> Probe:
+    post("/outbox/report", {"database": t})
+    return lambda: f'database="{t}"' in sh("drmqctl metrics")
+
+
+@kind
 def cluster_identity(t: str) -> Probe:
     return prints("drmqctl status --json | jq .cluster_id", '"')
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Moves the rows of the outbox to their queues, by the numbered rules in clients/python/drmq/_forwarder.py.
-import { randomUUID } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, REQUEST_BYTES, topicPath, replacedTaskWarning } from "./client.js";
 import { Election, FOLLOW_MS, REGISTER_MS, addSender, otherSenders, secret } from "./election.js";
@@ -8,6 +8,7 @@ import { GatewayError, explained } from "./errors.js";
 import { backoff } from "./gateway.js";
 import type { State } from "./health.js";
 import { BY_INDEX, Database, NOW, type Raw, lenient, raw } from "./outbox-table.js";
+import { Tracker } from "./outbox-tracker.js";
 import { JOB_BYTES_MAX, NAME_RULE, type OutboxPool, VERSION, WAKE_MS, isQueueName } from "./outbox.js";
 import { otherTask } from "./results.js";
 import { encode } from "./values.js";
@@ -16,6 +17,7 @@ export const CLAIM_MS = 5000;
 export const LATE_MS = 60_000; // older rows are a backlog
 const [CLAIM_ROWS, CLAIM_QUEUES] = [1000, 50];
 const DEFER_MS = 250; // for rule 5
+const REPLACING_ROWS = 200; // in one request, so that proxies accept the header with their keys
 const DENIED_MS = 10_000;
 const [POLL_MS, OLD_POLL_MS] = [80, 500]; // the earlier schema has a trigger, and no index
 const [REPORT_MS, REPORT_MS_MAX] = [5000, 60_000];
@@ -35,8 +37,7 @@ type Summary = Record<"waiting" | "held" | "waiting_age_ms" | "held_age_ms" | "f
 export const unicodeEscape = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 /** Names and errors quote the rows, and go to the log and to a database in any encoding. */
 const oneLine = (text: unknown) => String(text).slice(0, 1000).replace(/[^ -~]/g, unicodeEscape);
-/** With an equality, PostgreSQL could get the order from the primary key, and read the other queues' rows. */
-const inOrder = (database: Database, queue: Raw) => `queue BETWEEN ${database.literal(queue)} AND ${database.literal(queue)} ORDER BY queue, seq`;
+const keyOf = (row: Row) => createHash("sha256").update(row.id, "latin1").digest("hex").slice(0, 16);
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** JSON.parse would round a large id, so such numbers become strings. No other option can be so large. */
@@ -64,6 +65,7 @@ export class Forwarder {
   readonly #created = new Set<Raw>();
   readonly #election = new Election();
   #waiting: Raw[] = []; // the queues that had rows at the last poll
+  #tracker!: Tracker; // of the current connection
   #sender?: string;
   #others: string[] = [];
   #begin = 0; // a time before the current claim
@@ -90,6 +92,7 @@ export class Forwarder {
   async #serve(signal: AbortSignal): Promise<void> {
     const connection = await this.pool.connect();
     const [database, election, notices] = [new Database(connection), this.#election, new Set<string>()];
+    const tracker = (this.#tracker = new Tracker(database));
     let [named, woken, wake] = [[] as Raw[], -Infinity, () => {}];
     const rest = (ms: number) => sleep(Math.max(0, ms), undefined, { signal }).catch(() => {});
     const wait = (ms: number) => new Promise<void>((resolve) => {
@@ -112,17 +115,21 @@ export class Forwarder {
           await rest(election.nextTime - performance.now());
           continue;
         }
-        if (this.#isDue("report", REPORT_MS)) await this.#report(database);
+        if (this.#isDue("report", REPORT_MS)) {
+          await this.#report(database);
+          await tracker.sweep();
+        }
+        await tracker.check(this.#pauses.size > 0);
         notices.clear();
         if ((await this.#step(database, named)) || named.length > 0) named = [];
         else if (database.isCurrent) {
-          await wait(performance.now() < woken + WAKE_MS ? WAKE_MS : POLL_MS); // a sender skips the notifications that closely follow its last one
+          await wait(Math.max(performance.now() < woken + WAKE_MS ? WAKE_MS : POLL_MS, tracker.restMs)); // a sender skips the notifications that closely follow its last one
           named = [...notices].filter((name) => isQueueName(name) && election.serves(name));
           if (named.length > 0) woken = performance.now();
           else if ([...notices].some(Boolean)) await rest(POLL_MS); // the senders of a blocked queue must not cause more polls
         } else {
-          if (this.#pauses.size > 0) await rest(Math.min(DENIED_MS, 100 * this.#elapsed)); // without the index, the claim has read all their rows
-          await wait(OLD_POLL_MS);
+          if (this.#pauses.size > 0) await rest(POLL_MS); // the trigger also notifies of their rows
+          await wait(Math.max(OLD_POLL_MS, tracker.restMs));
         }
       }
       await election.resign(database);
@@ -236,15 +243,18 @@ export class Forwarder {
   async #dueRows(database: Database, named: Raw[]): Promise<string> {
     const paused = [...this.#pauses].filter(([, { end }]) => end > performance.now()).map(([name]) => name);
     const rows = `SELECT seq, ${SIZE} AS size ${DUE}`;
-    if (!database.isCurrent) return `${rows} ${paused.length > 0 ? `AND queue NOT ${database.among(paused)}` : ""} ORDER BY seq LIMIT ${CLAIM_ROWS} FOR UPDATE SKIP LOCKED`;
-    // This reads one entry of the index for each queue, however many rows wait.
-    if (named.length === 0)
+    if (this.#tracker.isUsed) named = this.#waiting = await this.#tracker.poll();
+    else if (!database.isCurrent) return `${rows} ${paused.length > 0 ? `AND queue NOT ${database.among(paused)}` : ""} ORDER BY seq LIMIT ${CLAIM_ROWS} FOR UPDATE SKIP LOCKED`;
+    else if (named.length === 0) {
+      // This reads one entry of the index for each queue, however many rows wait.
       named = this.#waiting = (await database.query(`WITH RECURSIVE q (name) AS (SELECT (SELECT queue ${DUE} ORDER BY queue LIMIT 1) UNION ALL
         SELECT (SELECT queue ${DUE} AND queue > name ORDER BY queue LIMIT 1) FROM q WHERE name IS NOT NULL)
         SELECT ${database.bytesOf("name")} AS name FROM q WHERE name IS NOT NULL`, BY_INDEX)).map(({ name }) => raw(name));
+      this.#tracker.notePoll(this.#elapsed);
+    }
     const names = named.filter((name) => !paused.includes(name) && this.#election.serves(name));
     while (names.length > CLAIM_QUEUES) names.splice(Math.floor(Math.random() * names.length), 1);
-    return names.map((name) => `SELECT * FROM (${rows} AND ${inOrder(database, name)}
+    return names.map((name) => `SELECT * FROM (${rows} AND ${this.#tracker.inOrder(name)}
       LIMIT ${this.#pauses.has(name) ? 1 : Math.floor(CLAIM_ROWS / names.length)} FOR UPDATE SKIP LOCKED) q`).join(" UNION ALL ");
   }
 
@@ -254,9 +264,11 @@ export class Forwarder {
     if (!first) return [];
     const fitting = (text: string) => database.bytesOf(`CASE WHEN ${SIZE} <= ${JOB_BYTES_MAX} THEN ${text} END`);
     const rows = await database.query(`WITH claimed AS (UPDATE drmq_outbox SET due_ms = ${NOW} + ${CLAIM_MS}, sent_ms = coalesce(sent_ms, ${NOW}) WHERE seq = ANY (ARRAY(
-        SELECT seq FROM (SELECT seq, sum(size) OVER (ORDER BY seq) - size AS ahead FROM (${first}) a) b WHERE ahead < ${REQUEST_BYTES})) RETURNING *)
+        SELECT seq FROM (SELECT seq, sum(size) OVER (ORDER BY seq) - size AS ahead FROM (${first}) a ${this.#tracker.onlySeen()}) b WHERE ahead < ${REQUEST_BYTES})) RETURNING *)
       SELECT seq, ${database.bytesOf("id")} AS id, ${database.bytesOf("queue")} AS queue, ${fitting("data")} AS data, ${fitting("options::text")} AS options,
         created_ms, sent_ms, due_ms FROM claimed ORDER BY seq`, BY_INDEX);
+    if (!database.isCurrent && !this.#tracker.isUsed) this.#tracker.notePoll(this.#elapsed); // the claim is also the poll
+    if (rows.length > 0) this.#tracker.noteRow(rows.at(-1)?.seq);
     return rows.map((columns) => this.#parse(columns));
   }
 
@@ -318,7 +330,8 @@ export class Forwarder {
         if (row.sentMs && !row.replaces && !(await this.#wasNotStored(row, row.sentMs, senders))) continue;
         // A request cannot be repeated in parts if its ids end with their jobs.
         const first = batches.at(-1)?.[0];
-        if (row.untilFinished || !first || first.untilFinished || first.replaces !== row.replaces) batches.push([]);
+        const isFull = row.replaces && batches.at(-1)?.length === REPLACING_ROWS;
+        if (row.untilFinished || !first || isFull || first.untilFinished || first.replaces !== row.replaces) batches.push([]);
         batches.at(-1)?.push(row);
       }
       for (const batch of batches) await this.#send(batch, headers);
@@ -338,7 +351,7 @@ export class Forwarder {
     const replacing = rows.filter((row) => row.replaces);
     if (replacing.length === 0) return rows;
     const [other] = await database.query(`SELECT seq, due_ms FROM drmq_outbox WHERE version = ${VERSION} AND due_ms IS NOT NULL
-      AND seq < ${replacing.at(-1)?.seq} AND seq NOT IN (${rows.map((row) => row.seq).join()}) AND ${inOrder(database, name)} LIMIT 1`, BY_INDEX);
+      AND seq < ${replacing.at(-1)?.seq} AND seq NOT IN (${rows.map((row) => row.seq).join()}) AND ${this.#tracker.inOrder(name)} LIMIT 1`, BY_INDEX);
     for (const row of replacing) if (other && BigInt(row.seq) > BigInt(String(other.seq))) row.dueMs = Math.max(1, Math.min(Number(other.due_ms), row.claimedMs + DEFER_MS));
     return rows.filter((row) => !row.dueMs);
   }
@@ -369,7 +382,7 @@ export class Forwarder {
     const body = `[${rows.map((row) => row.message).join()}]`;
     if (this.#elapsed > CLAIM_MS) return;
     const [{ replaces }] = rows;
-    if (replaces) headers = { "Idempotency-Key": randomUUID() }; // the job of another sender must not make these duplicates
+    if (replaces) headers = { "Idempotency-Key": randomUUID(), "Drmq-Row-Keys": rows.map(keyOf).join("") }; // the job of another sender must not make these duplicates
     try {
       type Reply = { results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] };
       const post = (more?: object) => this.client.connection.gateway.once<Reply>({ method: "POST", path, body, headers: { ...headers, ...more }, timeout: CLAIM_MS });

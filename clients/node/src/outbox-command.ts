@@ -10,7 +10,7 @@ import { DrmqError } from "./errors.js";
 import { CLAIM_MS, Forwarder, LATE_MS, describe, summarize, unicodeEscape } from "./forwarder.js";
 import { LOADING, type ProbeAddress, STOPPING, type State, answerProbes, notifySystemd } from "./health.js";
 import { Database, NOW, SCHEMA } from "./outbox-table.js";
-import { VERSION } from "./outbox.js";
+import { type OutboxPool, VERSION } from "./outbox.js";
 import { encode } from "./values.js";
 
 type Log = (message: string) => void;
@@ -49,6 +49,20 @@ async function changeRows(database: Database, { verb, rows }: OutboxOrder): Prom
   return 0;
 }
 
+/** Reports what a migration waits for, like clients/python/drmq/_outbox_waits.py. */
+async function reportWaits(pool: OutboxPool, signal: AbortSignal): Promise<void> {
+  for (let ms = 2000; ; ms = 30_000) {
+    await sleep(ms, undefined, { signal });
+    console.error("The migration of the outbox is still running. It waits for older transactions, and inserts continue");
+    const connection = await pool.connect();
+    const rows = await new Database(connection).query(`SELECT format('Process %s (%s) has an open transaction', pid, application_name)
+      || coalesce(' since ' || date_trunc('second', xact_start), '') AS line FROM pg_stat_activity
+      WHERE datname = current_database() AND (xact_start IS NOT NULL OR coalesce(backend_xmin, backend_xid) IS NOT NULL)
+      AND query NOT LIKE '%drmq_outbox_due%' ORDER BY age(coalesce(backend_xmin, backend_xid)) DESC LIMIT 5`).finally(() => connection.release(true));
+    for (const { line } of rows) console.error(line);
+  }
+}
+
 /** Returns the exit status. */
 export async function runOrder(order: OutboxOrder, log: Log): Promise<number> {
   const stop = new AbortController();
@@ -70,7 +84,12 @@ export async function runOrder(order: OutboxOrder, log: Log): Promise<number> {
   }
   const database = new Database(await outbox.connect());
   if (order.verb !== "create") return order.verb === "list" ? listRows(database) : changeRows(database, order);
-  for (const statement of SCHEMA) await database.connection.query(statement);
+  reportWaits(outbox, stop.signal).catch(() => {}); // the migration goes on if there is no second connection
+  try {
+    for (const statement of SCHEMA) await database.connection.query(statement);
+  } finally {
+    stop.abort();
+  }
   return 0;
 }
 

@@ -24,6 +24,14 @@ export const SCHEMA = [
         COMMIT;
     END LOOP;
 END $$`,
+  `DO $$ BEGIN
+    SET LOCAL lock_timeout = '100ms';
+    IF to_regclass('drmq_outbox_due') IS NULL AND pg_relation_size('drmq_outbox') < 8000000 THEN
+        LOCK drmq_outbox IN SHARE ROW EXCLUSIVE MODE;
+        CREATE INDEX IF NOT EXISTS drmq_outbox_due ON drmq_outbox (queue, seq) WHERE due_ms IS NOT NULL;
+    END IF;
+EXCEPTION WHEN lock_not_available THEN
+END $$`,
   "CREATE INDEX CONCURRENTLY IF NOT EXISTS drmq_outbox_due ON drmq_outbox (queue, seq) WHERE due_ms IS NOT NULL",
   `CREATE TABLE IF NOT EXISTS drmq_outbox_leases (
     name text PRIMARY KEY, holder text, until_ms bigint NOT NULL DEFAULT 0, status integer

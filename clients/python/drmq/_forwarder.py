@@ -2,17 +2,18 @@
 """Moves the rows of the outbox to their queues. clients/node/src/forwarder.ts follows the same rules.
 
 1. A forwarder commits a claim on some rows, sends them with their ids, and deletes them. It holds no lock meanwhile,
-   and starts no send after the claim has ended. It keeps no position, so the order of commits does not matter.
+   and starts no send after the claim has ended. The order of commits does not matter.
 2. `sent_ms` is set by the claim, and stays set while an attempt since that time may have stored the job.
 3. Such a row is sent again only if the brokers prove that they did not store it. If they have forgotten too many ids
    for that, the row is held for an operator. Its `due_ms` is then NULL.
 4. Rows are named by their random ids, because their numbers can repeat after a restore.
 5. The rows of a queue that replace jobs are sent in order, so that the last one wins. Rule 3 does not apply to them:
-   a job with the id may be that of another row, and sending them again costs at most further runs.
+   a job with the id may be that of another row, so each is sent with a key by which the brokers recognize it.
 """
 
 import contextlib
 import copy
+import hashlib
 import itertools
 import json
 import math
@@ -32,12 +33,14 @@ from ._gateway import backoff
 from ._log import log
 from ._outbox import JOB_BYTES_MAX, NAME_RULE, WAKE_SECONDS, is_queue_name
 from ._outbox_table import BY_INDEX, VERSION, Connector, Database, lenient
+from ._outbox_tracker import Tracker
 from ._queue import BATCH_BYTES, BATCH_JOBS, Queue, warn_of_replaced_task
 from ._values import encode
 
 CLAIM_MS = 5000
 CLAIM_QUEUES = 50
 DEFER_MS = 250  # for rule 5
+REPLACING_ROWS = 200  # in one request, so that proxies accept the header with their keys
 DENIED_SECONDS = 10.0
 POLL_SECONDS, OLD_POLL_SECONDS = 0.08, 0.5  # the earlier schema has a trigger, and no index
 REPORT_SECONDS, REPORT_SECONDS_MAX = 5.0, 60.0
@@ -57,12 +60,6 @@ def whole_if_possible(text: str) -> float:
 def one_line(text: object) -> str:
     """Names and errors quote the rows, and go to the log and to a database in any encoding."""
     return re.sub("[^ -~]", lambda match: ascii(match[0])[1:-1], str(text)[:1000])
-
-
-def in_order(database: Database, queue: bytes) -> str:
-    """With an equality, PostgreSQL could get the order from the primary key, and read the other queues' rows."""
-    test = "= {0}" if database.is_sqlite else "BETWEEN {0} AND {0}"
-    return f"queue {test.format(database.literal(queue))} ORDER BY queue, seq"
 
 
 class Row:
@@ -126,6 +123,8 @@ class Summary(NamedTuple):
 
 
 class Forwarder:
+    _tracker: Tracker  # of the current connection
+
     def __init__(self, connect: Connector, queue_of: Callable[[str], Queue]) -> None:
         self._connect, self._queue_of = connect, queue_of
         self._queues: dict[bytes, Queue] = {}
@@ -166,6 +165,7 @@ class Forwarder:
         election, named, woken = self._election, list[bytes](), 0.0
         self._inspect(database)
         database.watch()
+        tracker = self._tracker = Tracker(database)
         with contextlib.suppress(GatewayError):  # a late request of the leader must know who may have replaced it
             self._register(database)
         while not stop.is_set():
@@ -181,20 +181,24 @@ class Forwarder:
                 continue
             if self._is_due("report", REPORT_SECONDS):
                 self._report(database)
+                tracker.sweep()
+            tracker.check(bool(self._pauses))
             has_rows, self._failures = self._step(database, named), 0
             if has_rows or named:
                 named = []
                 database.take_notices()  # the next poll finds their rows
             elif database.is_current:  # a sender skips the notifications that closely follow its last one
                 seconds = WAKE_SECONDS if time.monotonic() < woken + WAKE_SECONDS else POLL_SECONDS
-                notices = set(database.wait(seconds, stop))
+                notices = set(database.wait(max(seconds, tracker.rest_seconds), stop))
                 if named := [name for name in notices if is_queue_name(lenient(name)) and election.serves(name)]:
                     woken = time.monotonic()
                 elif any(notices):  # the senders of a blocked queue must not cause more polls
                     stop.wait(POLL_SECONDS)
-            else:  # without the index, the claim has read all rows of the paused queues
-                stop.wait(min(DENIED_SECONDS, self._elapsed_ms() / 10) if self._pauses else 0)
-                database.wait(POLL_SECONDS if database.is_sqlite else OLD_POLL_SECONDS, stop)
+            elif database.is_sqlite:  # without the index, the poll has read all rows of the paused queues
+                stop.wait(max(POLL_SECONDS, min(OLD_POLL_SECONDS, self._elapsed_ms() / 10)))
+            else:  # the trigger also notifies of the paused queues' rows
+                stop.wait(POLL_SECONDS if self._pauses else 0)
+                database.wait(max(OLD_POLL_SECONDS, tracker.rest_seconds), stop)
 
     def _is_due(self, subject: object, seconds: float) -> bool:
         if is_due := time.monotonic() >= self._next_times.get(subject, 0):
@@ -276,21 +280,24 @@ class Forwarder:
         due = f"FROM drmq_outbox WHERE version BETWEEN 1 AND {VERSION} AND due_ms <= {database.now}"
         rows = f"SELECT seq, {database.size_of('data')} + {database.size_of('CAST(options AS text)')} AS size {due}"
         lock = "" if database.is_sqlite else "FOR UPDATE SKIP LOCKED"
-        if not database.is_current:
+        if self._tracker.is_used:
+            named = self._waiting = self._tracker.poll()
+        elif not database.is_current:
             rows += f" AND queue NOT {database.among(paused)}" if paused else ""
             if database.is_sqlite and not database.query(f"{rows} LIMIT 1"):
                 return None  # an UPDATE would lock the database
             return f"{rows} ORDER BY seq LIMIT {BATCH_JOBS} {lock}"
-        if not named:  # this reads one entry of the index for each queue, however many rows wait
+        elif not named:  # this reads one entry of the index for each queue, however many rows wait
             named = self._waiting = [name for [name] in database.query(
                 f"WITH RECURSIVE q (name) AS (SELECT (SELECT queue {due} ORDER BY queue LIMIT 1) UNION ALL "
                 f"SELECT (SELECT queue {due} AND queue > name ORDER BY queue LIMIT 1) FROM q WHERE name IS NOT NULL) "
                 f"SELECT {database.bytes_of('name')} FROM q WHERE name IS NOT NULL", BY_INDEX,
             )]
+            self._tracker.note_poll(self._elapsed_ms() / 1000)
         names = [name for name in named if name not in paused and self._election.serves(name)]
         names = random.sample(names, min(len(names), CLAIM_QUEUES))
         return " UNION ALL ".join(
-            f"SELECT * FROM ({rows} AND {in_order(database, name)} "
+            f"SELECT * FROM ({rows} AND {self._tracker.in_order(name)} "
             f"LIMIT {1 if name in self._pauses else BATCH_JOBS // len(names)} {lock}) q" for name in names
         ) or None
 
@@ -299,7 +306,7 @@ class Forwarder:
         if not (first := self._due_rows(database, named)):
             return []
         among = "IN ({})" if database.is_sqlite else "= ANY (ARRAY({}))"
-        sums = f"SELECT seq, sum(size) OVER (ORDER BY seq) - size AS ahead FROM ({first}) a"
+        sums = f"SELECT seq, sum(size) OVER (ORDER BY seq) - size AS ahead FROM ({first}) a {self._tracker.only_seen()}"
         data, options = "data", "CAST(options AS text)"
         fits = f"CASE WHEN {database.size_of(data)} + {database.size_of(options)} <= {JOB_BYTES_MAX} THEN {{}} END"
         texts = map(database.bytes_of, ("id", "queue", fits.format(data), fits.format(options)))
@@ -308,6 +315,10 @@ class Forwarder:
             f"WHERE seq {among.format(f'SELECT seq FROM ({sums}) b WHERE ahead < {BATCH_BYTES}')} "
             f"RETURNING seq, {', '.join(texts)}, created_ms, sent_ms, due_ms", BY_INDEX,
         )
+        if not database.is_current and not self._tracker.is_used:  # the claim is also the poll
+            self._tracker.note_poll(self._elapsed_ms() / 1000)
+        if rows:
+            self._tracker.note_row(max(rows)[0])
         return [Row(columns) for columns in sorted(rows)]
 
     def _step(self, database: Database, named: list[bytes]) -> bool:
@@ -399,7 +410,7 @@ class Forwarder:
         for seq, due_ms in database.query(
             f"SELECT seq, due_ms FROM drmq_outbox WHERE version = {VERSION} AND due_ms IS NOT NULL AND seq < "
             f"{replacing[-1].seq} AND seq NOT {database.among(row.seq for row in rows)} AND "
-            f"{in_order(database, name)} LIMIT 1", BY_INDEX,
+            f"{self._tracker.in_order(name)} LIMIT 1", BY_INDEX,
         ):
             for row in (row for row in replacing if row.seq > seq):
                 row.due_ms = max(1, min(due_ms, row.claimed_ms + DEFER_MS))
@@ -436,12 +447,16 @@ class Forwarder:
         return False
 
     def _send(self, queue: Queue, rows: list[Row], headers: dict[str, str]) -> None:
+        if rows[0].replaces and len(rows) > REPLACING_ROWS:
+            self._send(queue, rows[:REPLACING_ROWS], headers)
+            return self._send(queue, rows[REPLACING_ROWS:], headers)
         path = f"{queue._path}/produce{'?dedup_until=finished' if rows[0].until_finished else ''}"
         body, sent_ms = f"[{','.join(row.message for row in rows)}]", rows[0].claimed_ms
         if self._elapsed_ms() > CLAIM_MS:
             return
         if replaces := rows[0].replaces:  # the job of another sender must not make these duplicates
-            headers = {"Idempotency-Key": uuid.uuid4().hex}
+            keys = "".join(hashlib.sha256(row.id).hexdigest()[:16] for row in rows)
+            headers = {"Idempotency-Key": uuid.uuid4().hex, "Drmq-Row-Keys": keys}
         try:
             reply = queue._produce(
                 lambda more: queue._gateway.once("POST", path, body, timeout=CLAIM_MS / 1000, headers=headers | more)

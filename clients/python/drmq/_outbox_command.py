@@ -18,6 +18,7 @@ from ._forwarder import CLAIM_MS, LATE_MS, Forwarder, Summary
 from ._health import LOADING, STOPPING, Health
 from ._log import log, log_to_stderr
 from ._outbox_table import VERSION, Connector, Database, lenient
+from ._outbox_waits import reporting_waits
 from ._signals import join
 from ._values import encode
 
@@ -111,7 +112,8 @@ def run(target: str, verb: str, rows: list[int], is_child: bool = False, health:
             return forward(app, app._outbox, is_child, pulse)
         with contextlib.closing(Database(app._outbox)) as database:
             if verb == "create":
-                database.create()
+                with reporting_waits(app._outbox):
+                    database.create()
                 return 0
             return list_rows(database) if verb == "list" else change_rows(database, verb, rows)
     except Exception as error:  # each driver has its own classes

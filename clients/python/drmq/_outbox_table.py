@@ -41,13 +41,22 @@ CLEAN_UP = """DO $$ BEGIN
         COMMIT;
     END LOOP;
 END $$"""
+# A concurrent build waits for every older snapshot in the database. A small table is locked for a moment instead.
+QUICK_INDEX = f"""DO $$ BEGIN
+    SET LOCAL lock_timeout = '100ms';
+    IF to_regclass('drmq_outbox_due') IS NULL AND pg_relation_size('drmq_outbox') < 8000000 THEN
+        LOCK drmq_outbox IN SHARE ROW EXCLUSIVE MODE;
+        {INDEX.format("")};
+    END IF;
+EXCEPTION WHEN lock_not_available THEN
+END $$"""
 # The statements of each migration, which run outside transactions. Forwarders look only for the last table.
 MIGRATIONS = {
     "postgresql": (
         [TABLE.format(
             seq="bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", id="gen_random_uuid()", json="json", now=NOW
         )],
-        [CLEAN_UP, INDEX.format("CONCURRENTLY "), LEASES],
+        [CLEAN_UP, QUICK_INDEX, INDEX.format("CONCURRENTLY "), LEASES],
     ),
     "sqlite": (
         [TABLE.format(

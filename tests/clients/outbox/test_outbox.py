@@ -750,25 +750,125 @@ def test_the_text_of_a_row_stays_text_and_a_huge_row_is_not_read(forwarder, sql,
     assert int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text())[1]) < 150_000
 
 
+def rows_read(sql):
+    sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE pid <> pg_backend_pid() "
+        "AND backend_type = 'client backend'")  # they publish their statistics when they end
+    return sql("SELECT seq_tup_read + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relid = t.relid) "
+               "FROM pg_stat_user_tables t WHERE relname = 'drmq_outbox'")[0][0]
+
+
+def forwarded(sql, data):
+    [(seq,)] = sql("INSERT INTO drmq_outbox (queue, data) VALUES ('q', %s) RETURNING seq", str(data))
+    until(lambda: not sql("SELECT 1 FROM drmq_outbox WHERE seq = %s", seq), WAIT)
+
+
+@contextlib.contextmanager
+def snapshot():
+    with contextlib.closing(psycopg.connect(port=5432, application_name="backup")) as connection:
+        connection.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        yield connection
+
+
+def tracks(sql):
+    until(lambda: sql("SELECT 1 FROM pg_stat_activity WHERE query ~ 'int8[m]ultirange'"), WAIT)
+
+
+@direct
+def test_deleted_rows_that_a_snapshot_keeps_are_not_polled_and_late_rows_keep_their_order(forwarder, sql):
+    with snapshot(), contextlib.closing(psycopg.connect()) as late:
+        insert_many(sql, "q", 40_000)
+        sql("DELETE FROM drmq_outbox")
+        process = forwarder()
+        tracks(sql)
+        late.execute("INSERT INTO drmq_outbox (queue, data) VALUES ('q', 'first')")
+        for n in range(40):
+            forwarded(sql, n)
+        # There are more gaps than the tracker keeps.
+        sql("INSERT INTO drmq_outbox (queue, data) SELECT 'gaps', nextval('drmq_outbox_seq_seq') "
+            "FROM generate_series(1, 600)")
+        forwarded(sql, 40)
+        late.execute("INSERT INTO drmq_outbox (queue, data) VALUES ('q', 'second')")
+        late.commit()
+        forwarded(sql, "third")
+        kill(process, sql)
+        assert rows_read(sql) < 40 * 40_000  # the first two seconds have up to 26 ordinary polls
+    assert stored("q") == [*map(str, range(41)), "first", "second", "third"] and len(stored("gaps")) == 600
+
+
+@direct
+def test_a_tracker_finds_retried_rows_and_restarted_numbers_without_a_right_on_the_sequence(forwarder, sql):
+    sql("DROP ROLE IF EXISTS weak; CREATE ROLE weak; GRANT USAGE ON SCHEMA public TO weak;"
+        "GRANT ALL ON drmq_outbox, drmq_outbox_leases TO weak")
+    with snapshot():
+        insert_many(sql, "q", 40_000)
+        sql("DELETE FROM drmq_outbox WHERE seq > 1; UPDATE drmq_outbox SET due_ms = NULL")
+        forwarder(PGOPTIONS="-c role=weak")
+        tracks(sql)
+        forwarded(sql, "new")
+        sql("UPDATE drmq_outbox SET due_ms = 0")
+        drained(sql)
+        sql("TRUNCATE drmq_outbox RESTART IDENTITY")
+        forwarded(sql, "restarted")
+    assert stored("q") == ["new", "1", "restarted"] and "Cannot use" not in Path("log").read_text()
+
+
+@pooled
+def test_healthy_rows_pass_a_denied_queue_before_the_migration(forwarder, postgres, sql):
+    sql("DROP TABLE drmq_outbox, drmq_outbox_leases")
+    postgres.psql(schema_of(RELEASED))
+    tool("drmqctl topics create q denied --partitions 1")
+    insert_many(sql, "denied", 20_000)
+    process = forwarder(DRMQ_TOKEN=writer_of("q"))
+    for n in range(20):
+        forwarded(sql, n)
+    process.kill()
+    assert rows_read(sql) < 15 * 20_000 and stored("q") == list(map(str, range(20)))
+
+
+@direct
+def test_a_migration_waits_for_a_snapshot_only_if_the_table_is_large_and_names_it(command, sql, start):
+    sql("DROP TABLE drmq_outbox, drmq_outbox_leases")
+    with snapshot() as backup:
+        assert run(*command, "--outbox", "create").returncode == 0 and listed(command) == []
+        sql("DROP INDEX drmq_outbox_due; INSERT INTO drmq_outbox (queue, data) SELECT 'q', repeat('x', 1500) "
+            "FROM generate_series(1, 6000)")
+        migration = start(*command, "--outbox", "create")
+        logged(rf"Process {backup.info.backend_pid} \(backup\) has an open transaction since")
+    assert migration.wait(WAIT) == 0
+
+
+@direct
+def test_an_interrupted_replacing_row_does_not_overwrite_a_newer_job(forwarder, proxy, sql, start, place):
+    """The other library takes over, with another login and other requests."""
+    tool("drmqctl shards add")
+    tool("drmqctl topics create q --partitions 4 --cleanup acked")
+    sql("INSERT INTO drmq_outbox (version, queue, data, options) SELECT 2, 'q', n, "
+        "json_build_object('dedup_id', n / 2, 'replace', true) FROM generate_series(1, 299) n")
+    interrupt(forwarder, proxy, sql, "after", DRMQ_TOKEN=writer_of("q", user="ann"))
+    sql("DELETE FROM drmq_outbox WHERE seq = 1")
+    drmq.Queue("q").send(1000, id="1", replace=True)
+    start(*COMMANDS["node" if "python" in place else "python"], "--outbox", "forward", DRMQ_TEST_URL="",
+          DRMQ_TOKEN=writer_of("q", user="bob"))
+    drained(sql)
+    assert sorted(map(int, tool("drmq-recv q -g workers -e").split())) == [1, *range(5, 300, 2), 1000]
+    with pytest.raises(drmq.GatewayError, match="16 characters for each"):
+        drmq.Queue("q")._gateway.once("POST", "/topics/q/produce", '{"value":"a","dedup_id":"a","replace":true}',
+                                      headers={"Drmq-Row-Keys": "short"})
+
+
 @pooled
 def test_blocked_rows_are_read_only_for_the_reports(forwarder, sql):
-    def rows_read():
-        sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE pid <> pg_backend_pid() "
-            "AND backend_type = 'client backend'")  # they publish their statistics when they end
-        return sql("SELECT seq_tup_read + (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relid = t.relid) "
-                   "FROM pg_stat_user_tables t WHERE relname = 'drmq_outbox'")[0][0]
-
     tool("drmqctl topics create q denied --partitions 1")
     insert_many(sql, "denied", 20_000)
     sql("ANALYZE drmq_outbox")
-    before, begin = rows_read(), time.monotonic()
+    before, begin = rows_read(sql), time.monotonic()
     process = forwarder(DRMQ_TOKEN=writer_of("q"))
     for n in range(20):
         insert(sql, "q", str(n))
         until(lambda: not sql("SELECT 1 FROM drmq_outbox WHERE seq = %s", 20_001 + n), WAIT)
     kill(process, sql)
     reports = 1 + (time.monotonic() - begin) // 5
-    assert rows_read() - before < 20_000 * (reports + 1)
+    assert rows_read(sql) - before < 20_000 * (reports + 1)
 
 
 @pooled

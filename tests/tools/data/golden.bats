@@ -861,6 +861,19 @@ serves_store() { # NODE
         done
 }
 
+@test "the report on an outbox is read from a log and from a checkpoint" {
+        for how in killed stopped; do
+                dir=$(drmqd_dir outbox-$how)
+                mkdir "$dir"
+                tar -C "$dir" -xzf "$golden/outbox-reports/$how.tar.gz"
+                drmqctl log dump "$dir/data" | grep 'reports on database shop'
+                as_of "$dir/data" start_drmqd_as outbox-$how
+                run drmqctl -b "unix:$dir/socket" status
+                stop_drmqd outbox-$how
+                [[ $output == *'7 waiting and 2 held rows'* ]]
+        done
+}
+
 @test "a directory with schedules is read" {
         local data socket
         data=$(drmqd_dir schedules)/data

@@ -3,6 +3,7 @@ import importlib
 from typing import Any
 
 from drmq._outbox_table import MIGRATIONS
+from drmq._outbox_waits import reporting_waits
 
 migrations: Any = importlib.import_module("django.db.migrations")
 
@@ -16,7 +17,8 @@ class Step(migrations.RunSQL):  # type: ignore[misc]
 
     def database_forwards(self, label: str, editor: Any, *states: object) -> None:
         if steps := MIGRATIONS.get(editor.connection.vendor):
-            migrations.RunSQL(steps[self._number]).database_forwards(label, editor, *states)
+            with reporting_waits(editor.connection.copy):
+                migrations.RunSQL(steps[self._number]).database_forwards(label, editor, *states)
 
     def database_backwards(self, label: str, editor: Any, *states: object) -> None:
         if editor.connection.vendor in MIGRATIONS:
