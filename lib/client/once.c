@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/alloc.h"
+#include "base/text/senders.h"
 #include "base/text/parse.h"
 #include "batch/builder.h"
 #include "proto/id-list.h"
@@ -319,6 +320,9 @@ static void once_on_metadata(struct once *o, const Drmq__Proto__MetadataResponse
                 once_fail(o, -EOPNOTSUPP, "a list of de-duplication ids needs feature level 9");
                 return;
         }
+
+        if (o->replaces && m->feature_level < SENDERS_OF_ROWS_LEVEL)
+                o->other_senders = mem_free(o->other_senders);
 
         mem_free(o->places);
         o->places = new (struct place, t->n_partition);

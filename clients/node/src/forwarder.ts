@@ -30,14 +30,14 @@ const SIZE = "octet_length(data) + octet_length(options::text)";
 
 type Found = { job?: string; sent_at?: number | null; status?: number; complete_ms?: number };
 type Row = Record<"seq" | "jobId" | "data" | "message", string> & Record<"id" | "queue", Raw> & {
-  claimedMs: number; sentMs: number | null; dueMs: number | null; untilFinished?: boolean; replaces?: boolean; hasChosenId?: boolean; error?: string; isStored?: true; duplicateOf?: string;
+  claimedMs: number; sentMs: number | null; dueMs: number | null; untilFinished?: boolean; replaces?: boolean; hasChosenId?: boolean; error?: string; isStored?: true; key?: string; duplicateOf?: string;
 };
 type Summary = Record<"waiting" | "held" | "waiting_age_ms" | "held_age_ms" | "failed", number>;
 
 export const unicodeEscape = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 /** Names and errors quote the rows, and go to the log and to a database in any encoding. */
 const oneLine = (text: unknown) => String(text).slice(0, 1000).replace(/[^ -~]/g, unicodeEscape);
-const keyOf = (row: Row) => createHash("sha256").update(row.id, "latin1").digest("hex").slice(0, 16);
+const keyOf = (row: Row) => createHash("sha256").update(row.key ?? row.id, "latin1").digest("hex").slice(0, 16);
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** JSON.parse would round a large id, so such numbers become strings. No other option can be so large. */
@@ -62,6 +62,7 @@ export function describe({ waiting, held, waiting_age_ms, held_age_ms, failed }:
 export class Forwarder {
   readonly #pauses = new Map<Raw, { end: number; failures: number }>(); // by queue
   readonly #nextTimes = new Map<string, number>();
+  readonly #restored = new Map<Raw, Set<string>>(); // by queue: the ids of repeated rows that were stored
   readonly #created = new Set<Raw>();
   readonly #election = new Election();
   #waiting: Raw[] = []; // the queues that had rows at the last poll
@@ -323,6 +324,7 @@ export class Forwarder {
     const [begin, batches] = [performance.now(), [] as Row[][]];
     try {
       if (!this.#created.has(name) || rows.some((row) => row.sentMs)) await this.#create(name); // the topic may have been deleted
+      if (!rows.some((row) => row.sentMs)) this.#restored.delete(name);
       const senders = await this.#shareIds(database, rows);
       const headers = senders.length > 1 ? { "Drmq-Other-Senders": senders.slice(1).join() } : undefined;
       for (const row of await this.#withoutOvertaking(database, name, rows)) {
@@ -381,7 +383,8 @@ export class Forwarder {
     const path = `${topicPath(rows[0].queue)}/produce${rows[0].untilFinished ? "?dedup_until=finished" : ""}`;
     const body = `[${rows.map((row) => row.message).join()}]`;
     if (this.#elapsed > CLAIM_MS) return;
-    const [{ replaces }] = rows;
+    const [{ replaces, queue }] = rows;
+    const [again, restored] = [new Map<string, Row>(), this.#restored.get(queue) ?? new Set<string>()];
     if (replaces) headers = { "Idempotency-Key": randomUUID(), "Drmq-Row-Keys": rows.map(keyOf).join("") }; // the job of another sender must not make these duplicates
     try {
       type Reply = { results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] };
@@ -390,6 +393,13 @@ export class Forwarder {
       for (const [i, result] of results.entries()) if (result.replaced_other_task) this.log(replacedTaskWarning(rows[i].queue, rows[i].jobId));
       for (const [i, { partition, offset, duplicate }] of results.entries())
         Object.assign(rows[i], { isStored: true, duplicateOf: duplicate && rows[i].hasChosenId ? `${partition}:${offset}` : undefined });
+      // Rule 5.
+      for (const [i, row] of replaces ? rows.entries() : []) {
+        if (!results[i].duplicate) {
+          again.delete(row.jobId);
+          if (row.sentMs) this.#restored.set(queue, restored.add(row.jobId));
+        } else if (restored.has(row.jobId)) again.set(row.jobId, row);
+      }
     } catch (error) {
       const { status, message } = error as GatewayError;
       if (status !== 401 && status !== 403 && !(status === 0 && message.includes("ECONNREFUSED"))) for (const row of rows) row.sentMs = row.claimedMs;
@@ -398,5 +408,7 @@ export class Forwarder {
       await this.#send(rows.slice(0, rows.length >> 1), headers);
       await this.#send(rows.slice(rows.length >> 1), headers);
     }
+    for (const row of again.values()) Object.assign(row, { isStored: undefined, key: randomUUID(), duplicateOf: undefined });
+    if (again.size > 0) await this.#send([...again.values()], headers);
   }
 }

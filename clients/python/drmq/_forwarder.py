@@ -9,6 +9,7 @@
 4. Rows are named by their random ids, because their numbers can repeat after a restore.
 5. The rows of a queue that replace jobs are sent in order, so that the last one wins. Rule 3 does not apply to them:
    a job with the id may be that of another row, so each is sent with a key by which the brokers recognize it.
+   They forget the oldest keys first. If a repeated row is stored, the later ones with its id must therefore be, too.
 """
 
 import contextlib
@@ -71,6 +72,7 @@ class Row:
         self.error: str | None = None
         self.duplicate_of: str | None = None
         self.is_stored = False
+        self.key: bytes = self.id
 
     def parse(self) -> bool:
         if self.data is None:
@@ -129,6 +131,7 @@ class Forwarder:
         self._connect, self._queue_of = connect, queue_of
         self._queues: dict[bytes, Queue] = {}
         self._pauses: dict[bytes, tuple[float, int]] = {}  # by queue: the end, and the failures in a row
+        self._restored = defaultdict[bytes, set[str]](set)  # by queue: the ids of repeated rows that were stored
         self._next_times: dict[object, float] = {}
         self._begin = 0.0  # a time before the current claim
         self._election = Election()
@@ -383,6 +386,8 @@ class Forwarder:
             queue = self._queue(name)
             if any(row.sent_ms for row in rows):
                 queue._created_on = None  # the topic may have been deleted
+            else:
+                self._restored.pop(name, None)
             queue._create()
             senders = self._share_ids(database, rows)
             headers = {"Drmq-Other-Senders": ",".join(senders[1:])} if senders[1:] else {}
@@ -455,7 +460,7 @@ class Forwarder:
         if self._elapsed_ms() > CLAIM_MS:
             return
         if replaces := rows[0].replaces:  # the job of another sender must not make these duplicates
-            keys = "".join(hashlib.sha256(row.id).hexdigest()[:16] for row in rows)
+            keys = "".join(hashlib.sha256(row.key).hexdigest()[:16] for row in rows)
             headers = {"Idempotency-Key": uuid.uuid4().hex, "Drmq-Row-Keys": keys}
         try:
             reply = queue._produce(
@@ -473,9 +478,20 @@ class Forwarder:
             half = len(rows) // 2
             self._send(queue, rows[:half], headers)
             return self._send(queue, rows[half:], headers)
+        again, restored = dict[str, Row](), self._restored[rows[0].queue]
         for row, result in zip(rows, reply["results"], strict=True):
+            if replaces and result.get("duplicate") and row.job_id in restored:  # rule 5
+                again[row.job_id] = row
+            elif replaces and not result.get("duplicate"):
+                again.pop(row.job_id, None)
+                if row.sent_ms:
+                    restored.add(row.job_id)
             row.is_stored = True
             if result.get("replaced_other_task"):
                 warn_of_replaced_task(queue.name, row.job_id)
             if row.has_chosen_id and result.get("duplicate"):
                 row.duplicate_of = f"{result['partition']}:{result['offset']}"
+        for row in again.values():
+            row.is_stored, row.key, row.duplicate_of = False, uuid.uuid4().bytes, None
+        if again:
+            self._send(queue, list(again.values()), headers)

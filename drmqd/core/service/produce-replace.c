@@ -4,6 +4,7 @@
 #include "base/crc32c.h"
 #include "base/messages.h"
 #include "base/queue-config.h"
+#include "base/text/senders.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "state/groups/jobs/replacements.h"
@@ -42,7 +43,7 @@ bool replace_admit(struct request *r,
         if (q->n_max_wait_ms == 0)
                 return true;
         if (!q->is_id || !q->until_finished || q->n_token != q->n_max_wait_ms ||
-            q->other_senders[0])
+            (q->other_senders[0] && !streq(q->other_senders, SENDERS_OF_ROWS)))
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request to replace jobs is malformed");
         else if (metadata->cluster.feature_level < FEATURE_LEVEL_REPLACE) {
                 if (!request_await_metadata(r, handler))

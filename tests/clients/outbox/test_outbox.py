@@ -856,6 +856,17 @@ def test_an_interrupted_replacing_row_does_not_overwrite_a_newer_job(forwarder, 
                                       headers={"Drmq-Row-Keys": "short"})
 
 
+@direct
+def test_the_last_replacing_row_wins_if_only_the_key_of_the_first_is_forgotten(forwarder, proxy, sql):
+    insert_replacing(sql, "first")
+    insert_replacing(sql, "last")
+    interrupt(forwarder, proxy, sql, "after")
+    sql("UPDATE drmq_outbox SET id = 'unknown' WHERE data = 'first'")
+    forwarder()
+    drained(sql)
+    assert tool("drmq-recv q -g workers -e") == "last\n"
+
+
 @pooled
 def test_blocked_rows_are_read_only_for_the_reports(forwarder, sql):
     tool("drmqctl topics create q denied --partitions 1")
