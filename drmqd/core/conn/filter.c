@@ -89,6 +89,10 @@ bool filter_denies_group(struct conn *c, const char *group) {
         return grants_denied(&grants, ACL_GROUP, group) & (RIGHT_READ | RIGHT_DESCRIBE);
 }
 
+bool filter_hides_group(struct conn *c, const char *group, uint64_t partition_id) {
+        return c && (!filter_shows_group(c, group, partition_id) || filter_denies_group(c, group));
+}
+
 bool filter_shows_content(struct conn *c, uint64_t partition_id) {
         const struct topic_partition *tp =
                 state_topic_partition(broker_metadata_state(c->broker), partition_id);

@@ -24,8 +24,10 @@ void filter_undo(struct filter *f);
 
 /* For a handler that puts the name of a group into the cursor of a listing. */
 bool filter_shows_group(struct conn *c, const char *group, uint64_t partition_id);
-/* Whether a deny keeps the client from the group. Any other reader of a job may see its worker, progress and error.
+/* Whether a deny keeps the client from the group. Any other reader of a job may see its progress.
  * @c may be NULL. */
 bool filter_denies_group(struct conn *c, const char *group);
+/* Whether the client has no right on the group, or a deny. It then sees neither its workers nor its errors. @c may be NULL. */
+bool filter_hides_group(struct conn *c, const char *group, uint64_t partition_id);
 /* Whether the client may read the partition. An error text can quote a message, so it needs that right. */
 bool filter_shows_content(struct conn *c, uint64_t partition_id);

@@ -103,9 +103,7 @@ void job_count_respond(struct request *r, struct shard *s, const Drmq__Proto__Jo
         uint64_t successors[STEPS_MAX], offset;
 
         row.group = g ? g->name : q->group;
-        if (row.group[0] && r->conn &&
-            (!filter_shows_group(r->conn, row.group, id) ||
-             filter_denies_group(r->conn, row.group))) {
+        if (row.group[0] && filter_hides_group(r->conn, row.group, id)) {
                 request_fail(r,
                              DRMQ_ERROR_NOT_PERMITTED,
                              "Counting jobs needs the right to describe their group");

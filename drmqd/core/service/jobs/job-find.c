@@ -325,7 +325,7 @@ static void describe(struct job_call *owned) {
         else if (call->items->not_before_ms > shard_now_ms(call->shard) &&
                  (!g || job_state(g, row.offset) == JOBS_DELAYED))
                 row.due_ms = (uint64_t) call->items->not_before_ms;
-        if (filter_denies_group(call->request->conn, group))
+        if (filter_hides_group(call->request->conn, group, call->partition_id))
                 row.worker = row.group = (char *) "";
         respond(call->request, &rows, 1);
 }

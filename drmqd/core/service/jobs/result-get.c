@@ -52,6 +52,7 @@ struct search {
                 uint64_t low, high;  /* the blocks that a binary search has left, if any */
                 uint64_t group; /* job_group_hash() of the group whose letters it has; 0: results */
                 bool is_hidden; /* the client is denied that group, so it gets no error text */
+                bool lacks_right; /* on that group; see shows_error() */
         } places[];
 };
 
@@ -148,7 +149,7 @@ static void respond_pending(struct job_call *call, struct group *g, uint64_t off
         answer.n_snoozes = g ? snoozes_of(g, offset) : 0;
         if (g)
                 answer.status = (char *) (names[job_state(g, offset)] ?: "");
-        if (g && !is_hidden)
+        if (g && !filter_hides_group(call->request->conn, g->name, g->partition->id))
                 answer.last_error = failures_text(g, offset, error);
         request_answer(call->request, &answer, NULL, 0, &progress, progress.size > 0);
         job_call_free(call);
@@ -185,6 +186,16 @@ static void result_parse(const struct record *record, struct letter_contents *re
             header_iterator_next(&it, &h) &&
             result_parse_number(h.value, h.value_size, &ret->partition_id))
                 ret->partition = (uint32_t) partition;
+}
+
+/* An error needs a right on its group. But if a job has asked for a result, its senders get the error in place of one. */
+static bool shows_error(const struct job_call *call, const struct job_item *item) {
+        const struct search *x = call->extra;
+        struct conn *c = call->request->conn;
+
+        return !x->places[x->at].lacks_right ||
+               (c && item->terms.keep_ms > 0 &&
+                conn_may(c, RIGHT_WRITE, RESOURCE_TOPIC, call->topic));
 }
 
 static int visit(struct job_call *call, struct job_item *item, const struct record *record) {
@@ -256,10 +267,10 @@ static void on_read(struct job_call *call) {
         struct search *x = call->extra;
         struct place *place = x->places + x->at;
         struct result_block *b = block_before(call, place->end);
-        const struct job_item *found = NULL;
+        struct job_item *found = NULL;
         bool has_unreadable = false;
 
-        for (const struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+        for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
                 const uint64_t job = job_of(call, item);
 
                 if (item->presence == JOB_UNREADABLE) /* I2 */
@@ -277,6 +288,8 @@ static void on_read(struct job_call *call) {
                 return;
         }
         if (found) {
+                if (!shows_error(call, found))
+                        slice_done(&found->bytes);
                 if (x->lists_neighbors && place->group == 0)
                         list_neighbors(call, b);
                 respond(call,
@@ -431,6 +444,9 @@ static bool add_places(struct job_call *call,
                                 .group = group ? job_group_hash(group) : 0,
                                 .is_hidden =
                                         group && filter_denies_group(call->request->conn, group),
+                                .lacks_right = group && filter_hides_group(call->request->conn,
+                                                                           group,
+                                                                           x->partition_id),
                         };
         }
         return true;
