@@ -401,10 +401,19 @@ groups:
           description: >-
             Check that its workers run, and run "drmq-tasks APP --outbox list". The metric drmq_outbox_rows names the database.
 
+      # The longer ranges find a task that runs rarely, and has failed at least twice without a success.
       - alert: DrmqTaskFailing
         expr: |-
           sum by (cluster, group, topic, task) (rate(drmq_task_runs_total{job="drmq",outcome=~"failed|dead"}[10m]))
           > sum by (cluster, group, topic, task) (rate(drmq_task_runs_total{job="drmq"}[10m])) / 2
+          or (
+            sum by (cluster, group, topic, task) (increase(drmq_task_runs_total{job="drmq",outcome=~"failed|dead"}[1h])) > 1.5
+            unless sum by (cluster, group, topic, task) (increase(drmq_task_runs_total{job="drmq",outcome!~"failed|dead"}[1h])) > 0
+            or sum by (cluster, group, topic, task) (increase(drmq_task_runs_total{job="drmq",outcome=~"failed|dead"}[6h])) > 1.5
+            unless sum by (cluster, group, topic, task) (increase(drmq_task_runs_total{job="drmq",outcome!~"failed|dead"}[6h])) > 0
+            or sum by (cluster, group, topic, task) (increase(drmq_task_runs_total{job="drmq",outcome=~"failed|dead"}[50h])) > 1.5
+            unless sum by (cluster, group, topic, task) (increase(drmq_task_runs_total{job="drmq",outcome!~"failed|dead"}[50h])) > 0
+          ) and sum by (cluster, group, topic, task) (drmq_task_runs_total{job="drmq"})
         for: 15m
         labels: {severity: warning}
         annotations:

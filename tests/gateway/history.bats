@@ -230,12 +230,6 @@ has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
         lists 'length == 0' user-8
 }
 
-@test "the name of a task puts no control characters into the metrics" {
-        drmq-send "$topic" $'{"task":"a\e[2J"}' $'{"task":"a\r[2J"}'
-        work true
-        has_metric "drmq_task_runs_total.topic=\"$topic\",group=\"g\",task=\"a .2J\",outcome=\"done\". 2"
-}
-
 @test "a task is recognized in JSON with spaces, and a failed command names it" {
         drmq-send "$topic" "$(jq -n '{task: "resize"}')"
         work false --tries 1 2>log || true

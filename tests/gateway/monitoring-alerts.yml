@@ -663,6 +663,44 @@ tests:
               description: >-
                 Run "sudo drmqctl jobs history" with the topic and --failed for the errors.
 
+  - name: DrmqTaskFailing, every 15 minutes until it recovers
+    interval: 1m
+    input_series:
+      - {series: 'drmq_task_runs_total{job="drmq",cluster="bad",instance="bad:9092",group="g",topic="mail",task="welcome",outcome="dead"}', values: 0x14 1x14 2x14 3x14 4x14 5x30}
+      - {series: 'drmq_task_runs_total{job="drmq",cluster="bad",instance="bad:9092",group="g",topic="mail",task="welcome",outcome="done"}', values: 0x4 1x84 2x15}
+      - {series: 'drmq_task_runs_total{job="drmq",cluster="once",instance="once:9092",group="g",topic="mail",task="welcome",outcome="failed"}', values: 0x14 1x90}
+      - {series: 'drmq_task_runs_total{job="drmq",cluster="retried",instance="retried:9092",group="g",topic="mail",task="welcome",outcome="failed"}', values: 0x14 1x14 2x14 3x14 4x14 5x30}
+      - {series: 'drmq_task_runs_total{job="drmq",cluster="retried",instance="retried:9092",group="g",topic="mail",task="welcome",outcome="done"}', values: 0x14 1x14 2x14 3x14 4x14 5x30}
+    alert_rule_test:
+      - alertname: DrmqTaskFailing
+        eval_time: 88m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", group: "g", topic: "mail", task: "welcome"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-poison-message
+              summary: >-
+                Most runs of task welcome in topic mail fail.
+              description: >-
+                Run "sudo drmqctl jobs history" with the topic and --failed for the errors.
+      - {alertname: DrmqTaskFailing, eval_time: 92m, exp_alerts: []}
+
+  - name: DrmqTaskFailing, every hour until its topic is deleted
+    interval: 1m
+    input_series:
+      - {series: 'drmq_task_runs_total{job="drmq",cluster="bad",instance="bad:9092",group="g",topic="mail",task="welcome",outcome="dead"}', values: 0x4 1x64 2x25 stale}
+    alert_rule_test:
+      - alertname: DrmqTaskFailing
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: "bad", group: "g", topic: "mail", task: "welcome"}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/drmq/docs/runbooks.md#a-poison-message
+              summary: >-
+                Most runs of task welcome in topic mail fail.
+              description: >-
+                Run "sudo drmqctl jobs history" with the topic and --failed for the errors.
+      - {alertname: DrmqTaskFailing, eval_time: 100m, exp_alerts: []}
+
   - name: DrmqDeadLetters
     interval: 1m
     input_series:

@@ -10,10 +10,12 @@
 
 static void
 count_run(const struct run_observer *o, const struct run_key *key, const struct run_record *r) {
+        const struct shard *s = o->shard;
         struct broker *b = o->broker;
 
         if (shard_is_leader(o->shard))
-                task_metrics_add(&b->metrics.tasks, broker_metadata_state(b), key, r);
+                task_metrics_add(
+                        &b->metrics.tasks, broker_metadata_state(b), &s->state->groups, key, r);
 }
 
 /* A leader whose replica of shard 0 lags must not bring back older settings, because a lower limit removes records. */

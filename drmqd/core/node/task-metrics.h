@@ -3,17 +3,26 @@
 
 /* The runs that this node has applied as a leader, by topic, group and task. */
 
-#include "base/histogram.h"
+#include "base/time.h"
 #include "state/groups/jobs/history.h"
 
-/* Further tasks share the series without labels. */
+/* When all series are in use, a topic takes one from the topic that has the most. Tasks beyond a topic's share use its
+ * series without a task, and topics beyond this number use the series without labels. */
 #define TASK_METRICS_MAX 200u
-/* Stretches the buckets of struct histogram to range from 5 ms to 1000 s. */
-#define TASK_HISTOGRAM_SCALE 100u
+#define TASK_BOUNDS 24u
+
+struct groups;
+
+extern const usec_t task_bounds_usec[TASK_BOUNDS];
+
+struct task_histogram {
+        uint64_t counts[TASK_BOUNDS + 1];
+        usec_t sum_usec;
+};
 
 struct task_counts {
         uint64_t n_runs[_RUN_END_MAX];
-        struct histogram times[2]; /* the duration, and the wait */
+        struct task_histogram times[2]; /* the duration, and the wait */
 };
 
 struct task_metric {
@@ -30,8 +39,10 @@ struct task_metrics {
         struct task_counts rest;
 };
 
+/* Call it while the run has its lease in @groups. */
 void task_metrics_add(struct task_metrics *m,
                       const struct state *metadata,
+                      const struct groups *groups,
                       const struct run_key *key,
                       const struct run_record *r);
 void task_metrics_done(struct task_metrics *m);

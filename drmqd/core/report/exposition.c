@@ -154,16 +154,15 @@ void exposition_seconds(struct exposition *e, const struct label *labels, size_t
 static void put_bucket(struct exposition *e,
                        const struct label *labels,
                        size_t n,
-                       unsigned bucket,
-                       unsigned scale,
+                       usec_t bound,
                        uint64_t n_below) {
         put_text(e, e->family);
         put_text(e, "_bucket");
         for (size_t i = 0; i < n; i++)
                 put_label(e, i == 0, labels + i);
         put_text(e, n > 0 ? ",le=\"" : "{le=\"");
-        if (bucket < HISTOGRAM_BOUNDS)
-                put_seconds(e, histogram_bound_usec(bucket) * scale);
+        if (bound != USEC_INFINITY)
+                put_seconds(e, bound);
         else
                 put_text(e, "+Inf");
         put_text(e, "\"} ");
@@ -175,26 +174,31 @@ void exposition_histogram(struct exposition *e,
                           const struct label *labels,
                           size_t n,
                           const struct histogram *h) {
-        exposition_scaled_histogram(e, labels, n, h, 1);
+        usec_t bounds[HISTOGRAM_BOUNDS];
+
+        for (unsigned i = 0; i < HISTOGRAM_BOUNDS; i++)
+                bounds[i] = histogram_bound_usec(i);
+        exposition_buckets(e, labels, n, bounds, HISTOGRAM_BOUNDS, h->counts, h->sum_usec);
 }
 
-void exposition_scaled_histogram(struct exposition *e,
-                                 const struct label *labels,
-                                 size_t n,
-                                 const struct histogram *h,
-                                 unsigned scale) {
+void exposition_buckets(struct exposition *e,
+                        const struct label *labels,
+                        size_t n,
+                        const usec_t *bounds,
+                        size_t n_bounds,
+                        const uint64_t *counts,
+                        usec_t sum_usec) {
         uint64_t n_below = 0;
 
         assert(e);
         assert(labels || n == 0);
-        assert(h);
 
-        for (unsigned i = 0; i <= HISTOGRAM_BOUNDS; i++) {
-                n_below += h->counts[i];
-                put_bucket(e, labels, n, i, scale, n_below);
+        for (size_t i = 0; i <= n_bounds; i++) {
+                n_below += counts[i];
+                put_bucket(e, labels, n, i < n_bounds ? bounds[i] : USEC_INFINITY, n_below);
         }
         begin_sample(e, "_sum", labels, n);
-        put_seconds(e, h->sum_usec);
+        put_seconds(e, sum_usec);
         end_sample(e);
         begin_sample(e, "_count", labels, n);
         put_number(e, n_below);

@@ -40,9 +40,11 @@ void exposition_histogram(struct exposition *e,
                           const struct label *labels,
                           size_t n,
                           const struct histogram *h);
-/* Like exposition_histogram(), with each bound multiplied by @scale. */
-void exposition_scaled_histogram(struct exposition *e,
-                                 const struct label *labels,
-                                 size_t n,
-                                 const struct histogram *h,
-                                 unsigned scale);
+/* Like exposition_histogram(), with other bounds. @counts has one more element, for longer times. */
+void exposition_buckets(struct exposition *e,
+                        const struct label *labels,
+                        size_t n,
+                        const usec_t *bounds,
+                        size_t n_bounds,
+                        const uint64_t *counts,
+                        usec_t sum_usec);

@@ -22,8 +22,13 @@ static void put_samples(struct exposition *e, const struct broker *b, int histog
                 if (x && !tp)
                         continue;
                 if (histogram >= 0)
-                        exposition_scaled_histogram(
-                                e, labels, n, c->times + histogram, TASK_HISTOGRAM_SCALE);
+                        exposition_buckets(e,
+                                           labels,
+                                           n,
+                                           task_bounds_usec,
+                                           TASK_BOUNDS,
+                                           c->times[histogram].counts,
+                                           c->times[histogram].sum_usec);
                 for (size_t k = 0; histogram < 0 && k < _RUN_END_MAX; k++) {
                         labels[n] = (struct label){ "outcome", run_end_names[k] };
                         exposition_number(e, labels, n + 1, c->n_runs[k]);
