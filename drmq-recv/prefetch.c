@@ -2,6 +2,8 @@
 
 #include "drmq-recv/prefetch.h"
 
+#include "api/jobs/results.h"
+
 /* For a command that runs longer, one round trip per message costs a few percent at most. */
 #define FAST_JOB_USEC (250 * USEC_PER_MSEC)
 /* Less than the library observes another member before it considers that member idle. */
@@ -13,6 +15,9 @@
 #define RAPID_JOB_USEC (2 * USEC_PER_MSEC)
 #define RAPID_EXTRA 48u
 #define SAMPLE_MESSAGES 256u
+/* A fair group shares the window among its keys, and a slow key's part of a wide one would occupy every command. So
+ * nothing is prefetched for this long after a slow command, plus twice its duration. */
+#define FAIR_NARROW_USEC (60 * USEC_PER_SEC)
 
 /* The broker refills a window only when a quarter of it is free. Returns the smallest window for which
  * one free slot is enough. */
@@ -39,14 +44,19 @@ int prefetch_init(
                 .stalled_usec = USEC_INFINITY,
                 .behind_usec = USEC_INFINITY,
         };
+        p->narrow = p->window;
         return drmq_member_set_window(m, p->window);
 }
 
-/* Each change is logged for every partition, so the window never becomes narrow again, and becomes rapid only after a
- * whole sample. */
-static uint32_t choose_window(struct prefetch *p, size_t n, usec_t job_usec) {
+/* Each change is logged for every partition, so the window becomes narrow again only in a fair group, and rapid only
+ * after a whole sample. */
+static uint32_t choose_window(struct prefetch *p, size_t n, usec_t job_usec, usec_t now) {
         uint32_t window = MIN(p->window, p->wide);
 
+        if (job_usec >= FAST_JOB_USEC && job_usec != USEC_INFINITY && member_is_fair(p->member))
+                p->narrow_usec = MAX(p->narrow_usec, now + FAIR_NARROW_USEC + 2 * job_usec);
+        if (now < p->narrow_usec)
+                return p->narrow;
         if (job_usec < FAST_JOB_USEC) {
                 p->n_sampled += n;
                 p->sampled_usec += n * job_usec;
@@ -61,7 +71,7 @@ static uint32_t choose_window(struct prefetch *p, size_t n, usec_t job_usec) {
 
 void prefetch_on_poll(struct prefetch *p, size_t n, usec_t job_usec) {
         const usec_t now = now_monotonic_usec();
-        const uint32_t window = choose_window(p, n, job_usec);
+        const uint32_t window = choose_window(p, n, job_usec, now);
 
         if (window != p->window && drmq_member_set_window(p->member, window) >= 0)
                 p->window = window;

@@ -13,7 +13,8 @@
 
 struct prefetch {
         drmq_member *member;
-        uint32_t window, wide, rapid;
+        uint32_t window, narrow, wide, rapid;
+        usec_t narrow_usec; /* the window stays narrow until this time */
         unsigned n_jobs;
         size_t n_sampled;    /* messages since the window was last chosen */
         usec_t sampled_usec; /* the estimated time of their commands */

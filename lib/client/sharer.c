@@ -667,6 +667,14 @@ void sharer_set_window(struct sharer *s, uint32_t window) {
                 }
 }
 
+bool sharer_is_fair(struct sharer *s) {
+        LIST_FOREACH(&s->seats, t, struct seat, link)
+                LIST_FOREACH(&t->shares, sh, struct share, of_seat)
+                        if (sh->is_fair)
+                                return true;
+        return false;
+}
+
 void sharer_leave(struct sharer *s) {
         if (s->config.keeps_leases)
                 sharer_stop(s); /* what was not handed out is not kept */

@@ -249,6 +249,8 @@ void sharer_stop(struct sharer *s);
 int sharer_yield(struct sharer *s);
 /* Another window, as the configuration has it, from now on; also after sharer_stop(). */
 void sharer_set_window(struct sharer *s, uint32_t window);
+/* Whether the last delivery of any partition came from a fair group. */
+bool sharer_is_fair(struct sharer *s);
 /* Gives back what is not settled, unless that is kept, and leaves the group. Nothing but sharer_has_left(), sharer_sums() and
  * sharer_free() may follow. */
 void sharer_leave(struct sharer *s);

@@ -303,6 +303,8 @@ static const struct operation_type group_rows[] = {
                 .text = "group {group_id}: {n} run(s) from {offset} admitted by key", .has_result = true },
         [GROUP_OP_RETIRE] = { FEATURE_LEVEL_PARKING, group_apply_retire, { RANGE, U8(flag) },
                 .text = "group {group_id}: {range} retired: {flag|dying|expired}", .has_result = true },
+        [GROUP_OP_COUNT_RUNNING] = { FEATURE_LEVEL_COUNT_RUNNING, group_apply_count_running, { ULEB(group_id) },
+                .text = "group {group_id}: prefers the keys with the fewest running messages", .has_result = true },
         [GROUP_OP_DECIDE] = { FEATURE_LEVEL_DECIDERS, group_apply_decide, { ULEB(group_id) },
                 .text = "group {group_id}: decides results" },
         [GROUP_OP_FAIR] = { FEATURE_LEVEL_FAIRNESS, fairness_apply,

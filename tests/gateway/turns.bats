@@ -28,6 +28,22 @@ setup() { url=$(cat "$BATS_FILE_TMPDIR/gateway/url"); }
         jq -se '[.[].messages[] | select(.offset == 100)] | length == 2' "$BATS_TEST_TMPDIR/replies"
 }
 
+@test "a receive prefers the key with the fewest running jobs in all partitions of a shard" {
+        local queue=/consumer-groups/h/topics/spread
+
+        receive() { http POST $queue/receive -d "{\"max_messages\":$1,\"wait_ms\":30000,\"lease_ms\":3600000}"; }
+        receives_quick() { receive 1 && replies 200 '.messages[0].key == "quick"'; }
+
+        drmqctl topics create anchor --partitions 1
+        drmqctl topics create spread --partitions 2 --with anchor
+        drmqctl groups alter h --fair
+        seq 1000 | drmq-send spread --partition 0 --key slow
+        receive 20
+        seq 20 | drmq-send spread --partition 1 --key quick
+        wait_until receives_quick
+        for _ in {1..15}; do receives_quick; done
+}
+
 sqs() { # ACTION FIELDS
         http POST / -H "X-Amz-Target: AmazonSQS.$1" -H 'Content-Type: application/x-amz-json-1.0' -d "{$2}" && replies 200
 }

@@ -727,6 +727,9 @@ class Machine(RuleBasedStateMachine):
         queue = self.queues[q]
         if queue.is_fair and queue.partitions == 1 and queue.group != "sqs":
             self.work_off(queue)
+            if len(keys) > 1:  # a slow job, which keeps running
+                self.send_job("http", queue, Job(next(self.names), ADMIN, key="a"))
+                self.take_job("http", queue)
             jobs = [Job(next(self.names), ADMIN, key=key) for key in ("a", "a", "a", *keys)]
             for job in *jobs, (last := Job(next(self.names), ADMIN, priority=3)):
                 self.send_job("http", queue, job)

@@ -296,8 +296,13 @@ class Queue:
         return [] if self.is_paused or self.is_at_limit() else self.startable()
 
     def check_turns(self, jobs: list[Job]) -> None:
-        """These jobs were ready together, and were delivered in this order. No key gets two turns while one waits."""
-        turns = [sum(other.key == job.key for other in jobs[:i]) for i, job in enumerate(jobs)]
+        """These jobs were ready together, and ran one at a time in this order.
+
+        The keys with the fewest running jobs go first. Among those, no key gets two turns while one waits.
+        """
+        running = [job.key for job in self.having("running")]
+        turns = [(running.count(job.key), sum(other.key == job.key for other in jobs[:i]))
+                 for i, job in enumerate(jobs)]
         require(turns == sorted(turns), f"The keys did not take turns: {[job.key for job in jobs]}")
 
     def take(self, job: Job, has_prefetched: bool = False) -> int:

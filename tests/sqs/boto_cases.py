@@ -368,6 +368,30 @@ def before_backup():
     pathlib.Path("state").write_text(json.dumps(state))
 
 
+def slow_tenant():
+    """There are 50 consumers. Those that get a slow job keep it, and the others finish theirs at once."""
+    url = create("tenants", VisibilityTimeout="3600")
+
+    def send(tenant, n):
+        for first in range(0, n, 10):
+            sqs.send_message_batch(QueueUrl=url, Entries=[
+                {"Id": str(i), "MessageBody": tenant, "MessageGroupId": tenant} for i in range(first, first + 10)])
+
+    send("slow", 100)
+    send("quick", 150)
+    n_slow = n_quick = 0
+    while n_quick < 150:
+        messages = receive(url)
+        if bodies(messages) == ["quick"]:
+            delete(url, messages)
+            n_quick += 1
+        else:
+            n_slow += 1
+        assert n_slow <= 25, f"{150 - n_quick} quick jobs are waiting"
+    print(f"The slow tenant held {n_slow} of 50 consumers")
+    assert set(bodies(receive(url, 50 - n_slow))) == {"slow"}
+
+
 def after_restore():
     until(lambda: counts(url_of("kept")) == counts(url_of("kept.fifo")) == [1, 0, 0])
     assert describe_all() == json.loads(pathlib.Path("state").read_text()), describe_all()

@@ -35,6 +35,8 @@ kafka_send() { timeout 60 kcat -P -b "$(cat "$(drmqd_dir)/address")" -t "$@"; }
 
 @test "retries go before waiting FIFO groups, and a purge keeps de-duplication ids" { boto differences; }
 
+@test "a slow tenant gets all consumers only when no other tenant waits" { boto slow_tenant; }
+
 @test "a dead-letter queue, and moving its messages back" { boto dead_letters; }
 
 # recipe HEADING: prints the code under that heading of the guide, for this test's gateway.

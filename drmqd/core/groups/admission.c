@@ -234,6 +234,12 @@ static size_t span_admit(struct admission *a, const struct group *g, const struc
         return n_ops;
 }
 
+static bool must_start_counting(const struct admission *a, const struct group *g) {
+        return group_keys_are_fair(g) && !group_keys_count_running(g) &&
+               broker_metadata_state(a->broker)->cluster.feature_level >=
+                       FEATURE_LEVEL_COUNT_RUNNING;
+}
+
 static void admit(struct admission *a, struct flight *f) {
         struct group *g = flight_group(f);
         bool has_error = false;
@@ -250,6 +256,10 @@ static void admit(struct admission *a, struct flight *f) {
                 f->awaits_change = true;
                 group_write_tick(coordinator_write(a->coordinator));
                 return;
+        }
+        if (must_start_counting(a, g)) {
+                group_write_count_running(coordinator_write(a->coordinator), g);
+                n_ops++;
         }
         for (struct span *s = a->spans; s < a->spans + a->n_spans; s++) {
                 if (s->error == -EBADMSG)
@@ -318,7 +328,7 @@ static int start_job(struct admission *a, const struct group *g) {
         for (unsigned level = PRIORITY_LEVELS; level-- > 0;)
                 if (!must_save_space(a, g, level))
                         plan_level(a, g, level);
-        if (a->n_spans == 0)
+        if (a->n_spans == 0 && !must_start_counting(a, g))
                 return 0;
 
         for (struct span *s = a->spans; s < a->spans + a->n_spans; s++)

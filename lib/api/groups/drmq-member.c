@@ -1075,6 +1075,10 @@ void member_set_confirms_from(drmq_member *m, uint32_t attempt) {
         m->config.confirms_from = attempt;
 }
 
+bool member_is_fair(drmq_member *m) {
+        return m->sharer && sharer_is_fair(m->sharer);
+}
+
 int member_confirm_start(drmq_member *m, size_t i) {
         struct drmq_receipt receipt;
         uint32_t number;

@@ -112,6 +112,8 @@ void member_set_confirms_from(drmq_member *m, uint32_t attempt);
 /* Confirms the start of message @i of the last poll, if the broker has asked for that, and waits for the commit.
  * Return: 0; -ESTALE; another negative errno. After an error, the message must not run. */
 int member_confirm_start(drmq_member *m, size_t i);
+/* See sharer_is_fair(). */
+bool member_is_fair(drmq_member *m);
 /* During or after a receive: why the group is paused, or NULL. */
 const char *operation_why_paused(const drmq_operation *op);
 /* See leaser_n_missed(). */

@@ -48,6 +48,7 @@ struct progress {
         bool is_new;       /* the last operation, or the end of the entry, assigned that lease */
         bool is_received;  /* under that lease */
         bool is_done, may_be_acked, has_letter;
+        bool was_leased;  /* before that operation */
         bool was_waiting; /* before that operation, for another delivery */
         uint32_t
                 overtaken_by; /* a bit for each key that has had a turn since the job's key had one */
@@ -344,7 +345,27 @@ static void check_lease(const struct view *v, uint64_t offset, uint64_t n_leased
         check_priority(v, offset);
 }
 
-/* While a new job can be leased in a fair group, no other key has two turns in a row before its key has one. */
+/* Whether the key of @job may have had more running jobs during the last operation than that of @other. */
+static bool may_be_busier(const struct view *v, const struct job *job, const struct job *other) {
+        int lead = 0;
+
+        for (uint64_t at = 0; at < v->c->progress.next_offset; at++) {
+                const struct progress *p = v->m->jobs + at;
+                const struct job *x = v->c->jobs + at;
+
+                if (!p->was_leased && p->delivery == 0)
+                        continue;
+                if (x->key == job->key || x->may_expire || is_foreign(v->c, v->number, at))
+                        lead++;
+                else if (x->key == other->key && p->delivery > 0 && !p->is_new &&
+                         !offsets_has(group_keys_unread(v->g, x->level), at))
+                        lead--;
+        }
+        return lead > 0;
+}
+
+/* While a new job can be leased in a fair group, no other key has two turns in a row before its key has one, unless that
+ * key has fewer running jobs. */
 static void check_turns(const struct view *v, uint64_t offset) {
         struct progress *p = v->m->jobs + offset;
         const struct job *jobs = v->c->jobs;
@@ -363,6 +384,8 @@ static void check_turns(const struct view *v, uint64_t offset) {
                 /* A job that the leader cannot read has no key. */
                 if (jobs[at].key == jobs[offset].key || is_foreign(v->c, v->number, at) ||
                     jobs[at].may_expire)
+                        return;
+                if (group_keys_count_running(v->g) && may_be_busier(v, jobs + offset, jobs + at))
                         return;
                 checked(v->c, "turns");
                 twice |= once & bit;
@@ -409,7 +432,7 @@ static void follow_job(const struct view *v, uint64_t offset) {
 
 static void follow_group(const struct view *v) {
         uint64_t *first = v->c->progress.unfinished + v->number;
-        const uint64_t end = v->c->progress.next_offset;
+        const uint64_t end = v->c->progress.next_offset, begin = *first;
         uint64_t n_leased = 0;
 
         if (v->g->n_resets != v->m->n_resets) {
@@ -431,6 +454,8 @@ static void follow_group(const struct view *v) {
                         check_turns(v, at);
         for (uint64_t at = *first; at < end; at++)
                 v->m->jobs[at].was_waiting = group_waiting(v->g, at);
+        for (uint64_t at = MIN(begin, *first); at < end; at++)
+                v->m->jobs[at].was_leased = v->m->jobs[at].delivery > 0;
 }
 
 /* ---- Reports ---- */

@@ -28,7 +28,7 @@ receives() { [[ " $(receive -n 4) " == *" $1 "* ]]; }
 @test "keys take turns within a priority, also within a worker's prefetch" {
         send_keyed a1 a2 a3 a4 b1 b2 c1
         drmq-send "$topic" --key a --priority 1 urgent1 urgent2
-        [ "$(receive --fair -n 9)" = "urgent1 urgent2 a1 b1 c1 a2 b2 a3 a4" ]
+        [ "$(receive --fair -n 9)" = "urgent1 urgent2 b1 c1 b2 a1 a2 a3 a4" ] # the urgent jobs count for their key
 }
 
 @test "a worker says that it has stored --fair" {
@@ -66,6 +66,21 @@ receives() { [[ " $(receive -n 4) " == *" $1 "* ]]; }
                 else
                         seq 20 | sed 's/.*/a&\nb&\nc&/' | tail -n +2 | diff - received
                 fi
+        done
+}
+
+@test "the checkpoint and the log of a group that counts running jobs are read" {
+        local node
+
+        for node in stopped killed; do
+                mkdir "$(drmqd_dir $node)"
+                tar -C "$(drmqd_dir $node)" -xzf "$BATS_TEST_DIRNAME/../../golden/running-keys/$node.tar.gz"
+                drmqctl log dump "$(drmqd_dir $node)/data" | grep 'fewest running'
+                drmqctl log verify "$(drmqd_dir $node)/data"
+                start_drmqd_as $node
+                timeout 60 drmq-recv -b "unix:$BATS_FILE_TMPDIR/$node/socket" jobs -g workers --peek >unfinished
+                stop_drmqd $node
+                diff <(seq -f slow%g 10 && seq -f quick%g 4 10) <(grep -oE '(slow|quick)[0-9]+' unfinished)
         done
 }
 

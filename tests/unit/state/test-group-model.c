@@ -386,6 +386,8 @@ static void step_admit(struct model *m, struct model_group *g) {
         const uint64_t first = unread && pick(m, 8) > 0 ? offsets_next(unread, 0) : pick(m, m->end);
         const uint64_t n = 1 + pick(m, 100);
 
+        if (g->rules.fair && n % 4 == 0)
+                group_write_count_running(&m->log.body, real(m, g));
         if (first < m->end)
                 write_admit(m, g, first, MIN(m->end, first + n));
         commit(m);
@@ -1208,6 +1210,30 @@ TEST(keys_take_turns) {
         }
 }
 
+/* Key 1 has the even offsets, and never finishes a job. */
+TEST(a_slow_key_gets_half_of_the_workers_only_after_the_switch) {
+        for (unsigned counts = 0; counts < 2; counts++) {
+                _cleanup_(log_done) struct log l;
+                uint64_t quick = 1;
+
+                log_init_turns(&l, 0);
+                produce(&l, 100, 0, 0);
+                read_ahead(&l, 1, 2);
+                (void) start_group(&l, 6, 0);
+                if (counts) {
+                        group_write_count_running(&l.body, the_group(&l));
+                        apply_body(&l, ENTRY_GROUP);
+                }
+                for (; group_lease(the_group(&l), quick); quick += 2) {
+                        ASSERT_TRUE(!counts || quick > 90 || !group_lease(the_group(&l), 6));
+                        settle(&l, quick, OUTCOME_ACK, 0);
+                        reload(&l);
+                }
+                ASSERT_EQ(quick, counts ? 101 : 11);
+                ASSERT_EQ(the_group(&l)->n_leased, 6);
+        }
+}
+
 TEST(a_lone_key_fills_a_window_and_its_million_do_not_delay_the_next_key) {
         _cleanup_(log_done) struct log l;
 
@@ -1226,13 +1252,16 @@ TEST(a_lone_key_fills_a_window_and_its_million_do_not_delay_the_next_key) {
 }
 
 TEST(a_thousand_keys_get_equal_shares_of_a_large_window) {
-        for (uint64_t run = 1; run <= 1000; run *= 1000) {
+        for (unsigned variant = 0; variant < 4; variant++) {
+                const uint64_t run = variant % 2 ? 1000 : 1;
                 _cleanup_(log_done) struct log l;
                 unsigned n_leased[1000] = {};
 
                 log_init_turns(&l, 0);
                 produce(&l, 1000000, 0, 0);
                 read_ahead(&l, run, 1000);
+                if (variant >= 2)
+                        group_write_count_running(&l.body, the_group(&l));
                 (void) start_group(&l, 50000, 0);
                 reload(&l);
                 MAP_FOREACH(&the_group(&l)->leases, n) {

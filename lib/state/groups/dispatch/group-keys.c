@@ -39,11 +39,11 @@ struct admitted {
 
 struct group_keys {
         uint32_t limit; /* 0: none */
-        bool is_fair;
+        bool is_fair, counts_running;
         bool admits_delayed;  /* I1 */
         bool is_prompt;       /* I7 of queues.h */
         uint64_t delayed_end; /* the delayed offsets below it are unread or admitted */
-        struct id_table messages, keys;
+        struct id_table messages, keys, running;
         struct offsets admitted; /* without the parked ones */
         struct parked parked;
         struct offsets unread[PRIORITY_LEVELS], leasable[PRIORITY_LEVELS];
@@ -166,6 +166,14 @@ static void key_place(struct group *g, struct key_queue *key) {
         }
 }
 
+static void count_running(struct group_keys *k, const struct admitted *a, int change) {
+        if (!k->counts_running || BUG(KEEP_TURN))
+                return;
+        check(k, running_add(&k->running, a->turn->hash, change));
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
+                turns_update_key(k->turns + level, a->turn->hash);
+}
+
 /* Counts a message as leased or queues it. The caller balances its key. */
 static void admitted_link(struct group *g, struct admitted *a, bool is_leased) {
         struct key_queue *key = a->key;
@@ -173,6 +181,7 @@ static void admitted_link(struct group *g, struct admitted *a, bool is_leased) {
         a->is_leased = is_leased;
         if (is_leased) {
                 g->keys->n_leased++;
+                count_running(g->keys, a, 1);
                 if (key)
                         (void) map_insert(&key->leased, a, &a->in_queue, NULL);
                 return;
@@ -190,6 +199,7 @@ static void admitted_link(struct group *g, struct admitted *a, bool is_leased) {
 static void admitted_unlink(struct group *g, struct admitted *a) {
         if (a->is_leased) {
                 g->keys->n_leased--;
+                count_running(g->keys, a, -1);
                 if (a->key)
                         map_remove(&a->key->leased, &a->in_queue);
                 return;
@@ -557,6 +567,35 @@ int group_apply_retire(struct state *s, struct operation *op) {
         return GROUP_DONE;
 }
 
+void group_write_count_running(struct byte_writer *w, const struct group *g) {
+        byte_writer_uleb(w, 0);
+        byte_writer_u8(w, GROUP_OP_COUNT_RUNNING);
+        byte_writer_uleb(w, g->id);
+}
+
+static void count_if_leased(struct group *g, struct admitted *a) {
+        if (a->is_leased)
+                count_running(g->keys, a, 1);
+}
+
+/* Returns an enum group_result, or -ENOMEM. */
+static int start_counting(struct state *s, uint64_t group_id) {
+        struct group *g = groups_find_id(&s->groups, group_id);
+
+        if (!g || !group_keys_are_fair(g) || g->keys->counts_running)
+                return g ? GROUP_STALE : GROUP_UNKNOWN;
+
+        g->keys->counts_running = true;
+        for_each_admitted(g, 0, OFFSET_MAX, count_if_leased);
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++)
+                turns_count_running(g->keys->turns + level, &g->keys->running);
+        return g->keys->is_out_of_memory ? -ENOMEM : GROUP_DONE;
+}
+
+int group_apply_count_running(struct state *s, struct operation *op) {
+        return start_counting(s, op->group_id);
+}
+
 /* ---- Changes to the group ---- */
 
 static void notify_leader(struct group *g) {
@@ -669,6 +708,7 @@ void group_keys_free(struct group *g) {
         g->groups->n_admitted -= k->messages.n_items;
         id_table_done(&k->messages);
         id_table_done(&k->keys);
+        id_table_done(&k->running);
         offsets_done(&k->admitted);
         parked_done(&k->parked);
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
@@ -778,6 +818,16 @@ bool group_keys_have_place(const struct group *g, uint64_t offset) {
 
 bool group_keys_are_fair(const struct group *g) {
         return g->keys && g->keys->is_fair;
+}
+
+bool group_keys_count_running(const struct group *g) {
+        return g->keys && g->keys->counts_running;
+}
+
+uint64_t group_keys_next_load(const struct group *g, unsigned level) {
+        const struct turn *x = group_keys_are_fair(g) ? turns_first(g->keys->turns + level) : NULL;
+
+        return x ? x->lane->n_running : 0;
 }
 
 bool group_keys_allow(const struct group *g, unsigned level, uint64_t offset, unsigned n_advance) {
@@ -1161,4 +1211,31 @@ int group_turns_decode(struct state *s, struct byte_reader *b) {
                         r = turns_decode(k->turns + level, b, find_turn, &k->messages);
         }
         return r;
+}
+
+bool group_running_is_used(const struct state *s) {
+        MAP_FOREACH(&s->groups.by_id, n)
+                if (group_keys_count_running(CONTAINER_OF(n, struct group, by_id)))
+                        return true;
+        return false;
+}
+
+void group_running_encode(const struct state *s, struct byte_writer *w) {
+        MAP_FOREACH(&s->groups.by_id, n) {
+                const struct group *g = CONTAINER_OF(n, struct group, by_id);
+
+                if (group_keys_count_running(g))
+                        byte_writer_uleb(w, g->id);
+        }
+        byte_writer_uleb(w, 0);
+}
+
+int group_running_decode(struct state *s, struct byte_reader *b) {
+        for (uint64_t id; (id = byte_reader_uleb(b)) != 0;) {
+                const int r = start_counting(s, id);
+
+                if (r != GROUP_DONE)
+                        return r < 0 ? r : -EBADMSG;
+        }
+        return 0;
 }

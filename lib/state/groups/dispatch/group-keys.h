@@ -19,6 +19,7 @@
  * A fair group has keys even without a limit, and leases in the order of state/groups/dispatch/turns.h, which includes its retries.
  * Its messages that need no place are parked behind the first KEY_FAIR_QUEUED new ones of their key, and are not blocked.
  * I3 holds for it only with a limit, and its checkpoint also stores the order of the turns.
+ * After a GROUP_OP_COUNT_RUNNING, it counts the leased messages of each key, of all levels, until it forgets its keys.
  *
  *  I1  An unfinished offset below the group's next offset is either unread or admitted, unless its own delay
  *      has not passed. Then it is neither, except in an exact FIFO queue (I5 of queues.h).
@@ -39,6 +40,8 @@
 #include "state/groups/group.h"
 
 #define FEATURE_LEVEL_PARKING 9u
+#define FEATURE_LEVEL_COUNT_RUNNING 13u
+#define GROUP_OP_COUNT_RUNNING 197
 #define KEY_HASH_NONE UINT64_C(0)
 /* A key queues this many messages of a level, in addition to its limit. All replicas must agree on it. */
 #define KEY_QUEUED_EXTRA 64u
@@ -75,9 +78,15 @@ void group_write_retire(struct byte_writer *w,
                         uint64_t first,
                         uint64_t last,
                         bool has_expired);
+void group_write_count_running(struct byte_writer *w, const struct group *g);
+struct operation;
+int group_apply_count_running(struct state *s, struct operation *op);
 
 /* The following functions accept a group without a limit. */
 
+bool group_keys_count_running(const struct group *g);
+/* Returns the number of running messages of the key whose turn it is, or 0 if they are not counted. */
+uint64_t group_keys_next_load(const struct group *g, unsigned level);
 /* Returns the unread offsets of a level, or NULL if the group has no limit. */
 struct offsets *group_keys_unread(const struct group *g, unsigned level);
 /* Returns how many unread messages of a level the leader should admit now, from the lowest offset on. */
@@ -137,3 +146,7 @@ int group_parked_decode(struct state *s, struct byte_reader *b);
 bool group_turns_are_used(const struct state *s);
 void group_turns_encode(const struct state *s, struct byte_writer *w);
 int group_turns_decode(struct state *s, struct byte_reader *b);
+/* The section that lists the groups that count their running messages. */
+bool group_running_is_used(const struct state *s);
+void group_running_encode(const struct state *s, struct byte_writer *w);
+int group_running_decode(struct state *s, struct byte_reader *b);

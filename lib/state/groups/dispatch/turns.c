@@ -4,9 +4,21 @@
 
 #include <errno.h>
 
+struct running {
+        struct id_item by_hash;
+        uint64_t n;
+};
+
+static int load_compare(const void *key, const struct map_node *n) {
+        const struct turn_lane *a = key, *b = CONTAINER_OF(n, struct turn_lane, by_load);
+
+        return CMP(a->n_running, b->n_running) ?: CMP(a->sequence, b->sequence);
+}
+
 void turns_init(struct turns *t) {
         *t = (struct turns){};
         list_init(&t->order);
+        map_init(&t->by_load, load_compare);
 }
 
 void turns_done(struct turns *t) {
@@ -15,6 +27,8 @@ void turns_done(struct turns *t) {
 }
 
 static struct turn_lane *first_lane(const struct turns *t) {
+        if (t->by_load.n_nodes > 0)
+                return CONTAINER_OF(map_first(&t->by_load), struct turn_lane, by_load);
         return list_first((struct list *) &t->order, struct turn_lane, link);
 }
 
@@ -27,11 +41,32 @@ static void move_to_back(struct list *list, struct list *link) {
         list_append(list, link);
 }
 
+static void lane_index(struct turns *t, struct turn_lane *lane) {
+        const struct running *running = id_table_find(t->running, lane->by_hash.id);
+
+        lane->n_running = running ? running->n : 0;
+        (void) map_insert(&t->by_load, lane, &lane->by_load, NULL); /* sequences are unique */
+}
+
+static void lane_append(struct turns *t, struct turn_lane *lane) {
+        list_append(&t->order, &lane->link);
+        lane->sequence = t->sequence++;
+        if (t->running)
+                lane_index(t, lane);
+}
+
+static void lane_unlink(struct turns *t, struct turn_lane *lane) {
+        list_remove(&lane->link);
+        if (t->running && lane->kind != TURN_RETURNED)
+                map_remove(&t->by_load, &lane->by_load);
+}
+
 /* Restores I2. */
 static void skip_taken_turns(struct turns *t) {
         for (struct turn_lane *lane; (lane = first_lane(t)) && lane->n_advance > 0;) {
                 lane->n_advance--;
-                move_to_back(&t->order, &lane->link);
+                lane_unlink(t, lane);
+                lane_append(t, lane);
         }
 }
 
@@ -48,7 +83,7 @@ int turns_add(struct turns *t, struct turn *x, enum turn_kind kind) {
                 list_init(&lane->messages);
                 list_init(&lane->link);
                 if (kind != TURN_RETURNED)
-                        list_append(&t->order, &lane->link);
+                        lane_append(t, lane);
         }
         next = &lane->messages;
         while (kind == TURN_NEW && next->prev != &lane->messages &&
@@ -68,15 +103,50 @@ void turns_remove(struct turns *t, struct turn *x) {
         list_remove(&x->link);
         if (--lane->n_messages > 0)
                 return;
-        list_remove(&lane->link);
+        lane_unlink(t, lane);
         id_table_remove(t->lanes + lane->kind, &lane->by_hash);
         skip_taken_turns(t);
 }
 
 void turns_charge(struct turns *t, const struct turn *x) {
-        if (!x->lane || x->lane->kind == TURN_RETURNED || x->lane->n_advance == TURNS_ADVANCE_MAX)
+        if (!x->lane || x->lane->kind == TURN_RETURNED)
                 return;
-        x->lane->n_advance++;
+        if (x->lane->n_advance < TURNS_ADVANCE_MAX)
+                x->lane->n_advance++;
+        skip_taken_turns(t);
+}
+
+int running_add(struct id_table *running, uint64_t hash, int change) {
+        struct running *x = id_table_find(running, hash) ?: id_table_add(running, hash, sizeof(*x));
+
+        if (!x)
+                return -ENOMEM;
+        x->n += (uint64_t) change;
+        if (x->n == 0)
+                id_table_remove(running, &x->by_hash);
+        return 0;
+}
+
+void turns_count_running(struct turns *t, const struct id_table *running) {
+        t->running = running;
+        LIST_FOREACH(&t->order, lane, struct turn_lane, link) {
+                lane->sequence = t->sequence++;
+                lane_index(t, lane);
+        }
+        skip_taken_turns(t);
+}
+
+void turns_update_key(struct turns *t, uint64_t hash) {
+        if (t->by_load.n_nodes == 0)
+                return;
+        for (enum turn_kind kind = TURN_NEW; kind <= TURN_RETRY; kind++) {
+                struct turn_lane *lane = id_table_find(t->lanes + kind, hash);
+
+                if (lane) {
+                        map_remove(&t->by_load, &lane->by_load);
+                        lane_index(t, lane);
+                }
+        }
         skip_taken_turns(t);
 }
 
@@ -87,8 +157,12 @@ const struct turn *turns_first(const struct turns *t) {
 }
 
 bool turns_allow(const struct turns *t, const struct turn *x, unsigned n_advance) {
-        return x->lane && x->lane->kind == TURN_NEW && x->lane->messages.next == &x->link &&
-               (x->lane->n_advance < MIN(n_advance, TURNS_ADVANCE_MAX) || x->lane == first_lane(t));
+        const struct turn_lane *lane = x->lane, *first = first_lane(t);
+        const unsigned n = MIN(n_advance, TURNS_ADVANCE_MAX);
+
+        if (!first || !lane || lane->kind != TURN_NEW || lane->messages.next != &x->link)
+                return false;
+        return lane == first || (lane->n_advance < n && lane->n_running < first->n_running + n);
 }
 
 struct turn *turns_last_new(const struct turns *t, uint64_t hash, uint32_t n) {
@@ -139,5 +213,5 @@ int turns_decode(struct turns *t,
                         move_to_back(&lane->messages, &x->link);
                 }
         }
-        return first_lane(t) && first_lane(t)->n_advance > 0 ? -EBADMSG : 0; /* I2 */
+        return 0; /* I2 cannot be checked, because the counts of running messages are restored later */
 }

@@ -8,6 +8,8 @@
  * without a key count as one key. The first lane leases one message and moves to the back, where new lanes also begin.
  * A member with a large window needs long runs of offsets, so a lane may take a few turns in advance, and skip them later.
  *
+ * Once running messages are counted, the first lane is the one whose key has the fewest. The order above breaks ties.
+ *
  *  I1  No lane is empty. New messages are in the order of their offsets, and others in the order of their arrival.
  *  I2  The first lane has taken no turn in advance.
  *  I3  Messages that were returned without a failure have had their turn. They share a lane, which precedes all others.
@@ -15,6 +17,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
+#include "base/map.h"
 #include "state/id-table.h"
 
 #define TURNS_ADVANCE_MAX 8u
@@ -37,13 +40,19 @@ struct turn_lane {
         struct id_item by_hash;
         struct list link;
         struct list messages;
+        struct map_node by_load;
+        uint64_t n_running; /* of its key; 0 unless they are counted */
+        uint64_t sequence;  /* increases along turns.order */
         uint32_t n_messages;
         uint8_t kind, n_advance;
 };
 
 struct turns {
         struct id_table lanes[_TURN_KIND_MAX];
-        struct list order; /* without the lane of I3 */
+        struct list order;              /* without the lane of I3 */
+        const struct id_table *running; /* borrowed; NULL unless running messages are counted */
+        struct map by_load;             /* if they are: the same lanes, by n_running and sequence */
+        uint64_t sequence;
 };
 
 void turns_init(struct turns *t);
@@ -54,6 +63,12 @@ int turns_add(struct turns *t, struct turn *x, enum turn_kind kind);
 void turns_remove(struct turns *t, struct turn *x);
 /* Charges a turn for a message that is being leased. Call it before turns_remove(). */
 void turns_charge(struct turns *t, const struct turn *x);
+
+/* Adds 1 or -1 to the number of running messages of a key. Returns 0 or -ENOMEM. */
+int running_add(struct id_table *running, uint64_t hash, int change);
+/* Starts to order the lanes by @running. From then on, call turns_update_key() after each running_add(). */
+void turns_count_running(struct turns *t, const struct id_table *running);
+void turns_update_key(struct turns *t, uint64_t hash);
 
 /* Returns the message that is leased next, or NULL. */
 const struct turn *turns_first(const struct turns *t);

@@ -120,9 +120,45 @@ static int order_take(struct order *o, struct group *g, int rank, uint64_t n_max
         return MIN(r, 0);
 }
 
+/* Finds the group of rank @top whose next key has the fewest running messages, or NULL. Returns 0 or -ENOMEM. */
+static int order_least_loaded(const struct order *o, int top, struct group **ret) {
+        uint64_t least = UINT64_MAX;
+
+        *ret = NULL;
+        for (size_t i = 0; i < o->n && least > 0; i++) {
+                struct group *g = o->groups[(o->op->member % o->n + i) % o->n];
+                const int rank = group_limits_room(g, o->now_ms) > 0 ? group_next_rank(g) : 0;
+                const uint64_t load = group_keys_next_load(g, (unsigned) top - 1);
+
+                if (rank < 0)
+                        return rank;
+                if (rank == top && load < least) {
+                        least = load;
+                        *ret = g;
+                }
+        }
+        return 0;
+}
+
+/* A round for @n_top fair groups. Equal parts would give ever more workers to the partition of a slow key. */
+static int order_round_by_load(struct order *o, int top, uint64_t n_top) {
+        for (uint64_t before = UINT64_MAX; o->room > 0 && o->room < before;) {
+                struct group *g;
+                int r = order_least_loaded(o, top, &g);
+
+                before = o->room;
+                if (r >= 0 && g)
+                        r = order_take(o, g, top, (o->room + n_top - 1) / n_top);
+                if (r < 0)
+                        return r;
+        }
+        return o->room > 0;
+}
+
 /* Divides the room among the groups that have the highest priority. Returns 1 if another round may lease more. */
 static int order_round(struct order *o) {
         uint64_t n_top = 0, share;
+        bool counts_running = true;
         int top = 1;
 
         for (size_t i = 0; i < o->n; i++) {
@@ -134,9 +170,12 @@ static int order_round(struct order *o) {
                         return rank;
                 n_top = rank > top ? 1 : n_top + (rank == top);
                 top = MAX(top, rank);
+                counts_running &= rank == 0 || group_keys_count_running(o->groups[i]);
         }
         if (n_top == 0)
                 return 0;
+        if (n_top > 1 && counts_running)
+                return order_round_by_load(o, top, n_top);
 
         /* Receivers have random ids, so no partition is always the last. */
         share = (o->room + n_top - 1) / n_top;
