@@ -867,6 +867,16 @@ def test_the_last_replacing_row_wins_if_only_the_key_of_the_first_is_forgotten(f
     assert tool("drmq-recv q -g workers -e") == "last\n"
 
 
+@pytest.mark.parametrize("node", [["--set=cluster.feature_level=12"]], indirect=True, ids=[""])
+def test_a_replacing_row_is_recognized_before_the_feature_level_rises(forwarder, proxy, sql):
+    insert_replacing(sql, "once")
+    interrupt(forwarder, proxy, sql, "after")
+    drmq.Queue("q").send(2, id="reindex", replace=True)
+    forwarder()
+    drained(sql)
+    assert tool("drmq-recv q -g workers -e") == "2\n"
+
+
 @pooled
 def test_blocked_rows_are_read_only_for_the_reports(forwarder, sql):
     tool("drmqctl topics create q denied --partitions 1")
