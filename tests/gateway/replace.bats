@@ -172,6 +172,15 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         runs 'rejected home placed'
 }
 
+@test "a dead job is still shown as dead after it was replaced for another group" {
+        runs '' audit
+        put first
+        drmq-recv "$topic" -g g -e --exec 'exit 100'
+        put second
+        drmqctl dlq purge g "$topic" --yes
+        drmqctl jobs show "$topic" 0 --group g --json | jq -e '.state == "dead"'
+}
+
 @test "a queue deletes replaced jobs, with and without a group" {
         is_small() { [ "$(drmqctl topics describe "$topic" --json | jq .live_messages)" = 101 ]; }
         drmq-send "$topic" --delay 1h oldest

@@ -249,10 +249,9 @@ int client_describe_job(drmq_client *c,
                 return r == -ERANGE ? -ENOENT : r;
         if (streq(ret->state, "pending") && !ret->group)
                 ret->state = ret->due_ms > 0 ? "delayed" : "ready"; /* no group has begun */
-        else if (s.is_done && (streq(ret->state, "gone") || streq(ret->state, "cancelled")))
-                ret->state = "done";
-        else if (s.is_dead && streq(ret->state, "gone"))
-                ret->state = "dead";
+        else if ((s.is_done || s.is_dead) &&
+                 (streq(ret->state, "gone") || streq(ret->state, "cancelled")))
+                ret->state = s.is_done ? "done" : "dead";
         ret->knows_attempts =
                 ret->attempts > 0 || ret->is_pending || ret->id || streq(ret->state, "cancelled");
         return 0;
