@@ -7,6 +7,13 @@
 #include "base/text/parse.h"
 #include "dlq/job-text.h"
 
+static int parse_text(struct http_request *q, const char *name, const json_t *v, const char **ret) {
+        *ret = json_string_value(v);
+        if (!*ret || strlen(*ret) != json_string_length(v))
+                return http_fail(q, 400, "\"%s\" must be a string without NUL.", name);
+        return 0;
+}
+
 static int parse_bound(struct http_request *q, const char *name, const json_t *v, int64_t *ret_ms) {
         const char *text = json_string_value(v);
         uint64_t ms;
@@ -51,17 +58,15 @@ int letter_filter_parse(struct http_request *q, struct selection *s) {
                 return http_fail(q, 400, "\"filter\" must be an object.");
         /* Null is rejected too, because a condition that is ignored would select too much. */
         json_object_foreach(filter, name, v) {
-                const char **text = streq(name, "task")    ? &f->task
-                                    : streq(name, "error") ? &f->error
-                                    : streq(name, "kind")  ? &f->kind
-                                                           : NULL;
-                int r = 0;
+                int r;
 
-                if (text) {
-                        *text = json_string_value(v);
-                        if (!*text || strlen(*text) != json_string_length(v))
-                                r = http_fail(q, 400, "\"%s\" must be a string without NUL.", name);
-                } else if (streq(name, "since"))
+                if (streq(name, "task"))
+                        r = parse_text(q, name, v, &f->task);
+                else if (streq(name, "error"))
+                        r = parse_text(q, name, v, &f->error);
+                else if (streq(name, "kind"))
+                        r = parse_text(q, name, v, &f->kind);
+                else if (streq(name, "since"))
                         r = parse_bound(q, name, v, &f->since_ms);
                 else if (streq(name, "until"))
                         r = parse_bound(q, name, v, &f->until_ms);

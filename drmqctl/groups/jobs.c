@@ -553,6 +553,23 @@ static int jobs_run(char **args, size_t n_args, void *userdata) {
         return change_for_group(userdata, "run", drmq_jobs_run, args, n_args);
 }
 
+/* An outage often pauses the group. */
+static void warn_if_paused(const struct view *v, const char *group, const char *topic) {
+        const struct drmq_group_info *infos;
+        size_t n;
+
+        if (drmq_groups(v->client, group, /* with_members= */ false, &infos, &n) < 0)
+                return;
+        for (size_t i = 0; i < n; i++)
+                if (infos[i].is_paused && streq(infos[i].topic, topic)) {
+                        log_warning(
+                                "The group is paused, so the jobs wait until you run: drmqctl groups resume %s %s",
+                                group,
+                                topic);
+                        return;
+                }
+}
+
 static int change_matching(const struct view *v, const char *verb, char **args, size_t n_args) {
         _cleanup_(selection_done) struct selection s = { .sweep.deletes = streq(verb, "delete") };
         _cleanup_(change_done) struct change x = { .view = v, .verb = verb };
@@ -579,6 +596,8 @@ static int change_matching(const struct view *v, const char *verb, char **args, 
         if (r != 0)
                 return r;
         r = change_finish(&x, selection_change(&s, v->client, on_result, &x));
+        if (!s.sweep.deletes && x.n_done > 0)
+                warn_if_paused(v, s.group, s.topic);
         if (r == EXIT_DONE && x.n_done < s.n_counted)
                 log_notice("%" PRIu64 " of them had been retried or deleted in the meantime",
                            s.n_counted - x.n_done);

@@ -1,6 +1,6 @@
 #!/usr/bin/python3 -B
 # SPDX-License-Identifier: Apache-2.0
-"""outage.py [LETTERS]: times the grouping, retry and deletion of an outage's dead letters, with the tools in the PATH."""
+"""outage.py [LETTERS]: times the grouping, retry and deletion of an outage's dead letters, with tools from PATH."""
 
 import json
 import random

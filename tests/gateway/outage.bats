@@ -61,7 +61,10 @@ reject() { # N REASON
         has_dead 30
 
         drmqctl dlq delete g "$topic" --kind "${kind^^}" --yes
-        drmqctl dlq retry g "$topic" --error REFUSED --task mail --yes
+        drmqctl groups pause g "$topic"
+        run -0 drmqctl dlq retry g "$topic" --error REFUSED --task mail --yes
+        [[ $output == *"drmqctl groups resume g $topic"* ]]
+        drmqctl groups resume g "$topic"
         [ "$(counts)" = '10 5' ]
         [ "$(drmq-recv "$topic" -g g -e -f '%k\n' | sort -n | xargs)" = '1 7 13 19 25' ]
 }

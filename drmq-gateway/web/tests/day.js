@@ -14,9 +14,13 @@ await scenario("jobs/tasks", async (page) => {
   }
   for (const tab of ["Tasks", "History"]) {
     await link(page, tab).click();
-    assert.ok(await region(page, tab).locator(".task-name").first().evaluate(endIsVisible), tab);
+    assert.ok(await region(page, tab).locator(".task-cell .task-name").first().evaluate(endIsVisible), tab);
     await fitsPhone(page, `day-${tab}`);
   }
+
+  await link(page, "Tasks").click();
+  await page.getByLabel("Filter").fill("RENDER_PDF");
+  await shows(region(page, "Tasks"), /^(?!.*send_confirmation).*render_pdf_document/s);
 
   const [refused, unavailable, lost] = [await counted("smtplib"), await counted("HTTPError"), await counted("ConnectionError")];
   await link(page, "Failures").click();
@@ -32,6 +36,9 @@ await scenario("jobs/tasks", async (page) => {
   await button(dialog, `Retry all ${unavailable}`).click();
   await shows(main, /queued again.*No dead jobs match/s);
   assert.equal(await counted("Traceback"), lost);
+  await post(`${queue("tasks")}/pause`, {});
+  await shows(main, /Paused: tasks/);
+  await post(`${queue("tasks")}/resume`, {});
 
   await post(`${queue("tasks")}/receive`, { consumer_id: "web-1:77", max_messages: 3, lease_ms: 600_000, wait_ms: 20_000 });
   await shell("drmqctl topics create quiet");

@@ -35,6 +35,7 @@ export function FailureList({ queues, onChange }: { queues: QueueRow[]; onChange
   const pages = usePages<{ starts: Start[] | undefined; skip: number }>([filter, state, text]);
   const { starts, skip = 0 } = pages.start ?? {};
   const chosen = queues.filter((queue) => isChosen(queue, filter));
+  const paused = chosen.filter((queue) => queue.paused).map(({ topic, group }) => `${topic} (${group})`);
   const intervalMs = sum(chosen, (queue) => queue.counts[state] ?? 0) > MANY_JOBS ? 60_000 : 10_000;
   const { data, error, reload } = useQuery(loadFailures, { ...filter, error: text, state, starts }, intervalMs);
   const [change, setChange] = useState<Change>();
@@ -74,7 +75,7 @@ export function FailureList({ queues, onChange }: { queues: QueueRow[]; onChange
         href={viewLink("list", { ...filter, topic, group, state, kind })}
         badge={<Badge tone={state === "dead" ? "bad" : "warn"}>{plural(jobs.length, "job")}</Badge>}
         facts={[`${topic} (${group})`, times && `${state === "dead" ? "died" : "sent"} ${times}`]}
-        problem={`${error ?? "No error was reported."}${place ? `\n  at ${place}` : ""}`}
+        problem={`${error ?? "No error was reported."}${place ? `\n  ${place}` : ""}`}
         actions={
           <>
             <a className="button" href={jobLink(topic, jobs[0] ?? "", group)}>{jobs.length > 1 ? "Open one" : "Open"}</a>
@@ -98,9 +99,15 @@ export function FailureList({ queues, onChange }: { queues: QueueRow[]; onChange
     <Card title="Failures" hint="Grouped by the kind of error" actions={<Segments label="State" options={options} value={state} onChange={setState} />}>
       <Filters queues={queues} hasAll filter={filter} rows={data?.rows.flatMap((row) => [...row.tasks.keys()].map((task) => ({ task })))} onChange={setFilter}>
         <SearchField label="Text in the error" value={typed} onChange={setTyped} />
-        {state === "dead" && !!data?.rows.length && sweepButtons([...data.rows, ...data.next], "all that match")}
         <Pager pages={pages} next={next} />
       </Filters>
+      {state === "dead" && !!data?.rows.length && (
+        <div className="toolbar filters">
+          {sweepButtons([...data.rows, ...data.next], "all that match")}
+          <small>{plural(sum(data.rows, (row) => row.count), "job")}{data.next.length > 0 && " and more"}</small>
+        </div>
+      )}
+      <Notice tone="warn">{paused.length > 0 && `Paused: ${paused.join(", ")}. Retried jobs wait until you choose Resume in Queues.`}</Notice>
       <Notice>{error ?? data?.problem}</Notice>
       <Notice tone={change?.isComplete ? "good" : "warn"}>{change?.text}</Notice>
       <Notice tone="warn">{!!data?.next.length && `There are too many ${state} jobs to group at once. Later pages have the rest.`}</Notice>

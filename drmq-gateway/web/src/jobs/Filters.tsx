@@ -4,6 +4,7 @@ import { dateTime } from "../format";
 import { useQuery } from "../hooks";
 import { listTasks, type Filter, type Queue } from "./api";
 import { QueueSelect } from "./QueueSelect";
+import { splitLongName } from "./task";
 
 interface Props {
   queues: Queue[];
@@ -18,10 +19,12 @@ interface Props {
 const PERIODS = [["", "Any time"], ["15min", "Last 15 minutes"], ["1h", "Last hour"], ["24h", "Last 24 hours"]];
 const CUSTOM = "custom";
 const HOUR_MS = 3_600_000;
-const NAME_FITS = 28;
 
 /** A select cuts off the end of a long name, so the function goes before its module. */
-const endFirst = (name: string) => (name.length > NAME_FITS ? name.replace(/^(.+)[./:]([^./:]+)$/, "$2 ($1)") : name);
+function endFirst(name: string) {
+  const parts = splitLongName(name);
+  return parts ? `${parts.end} (${parts.module.slice(0, -1)})` : name;
+}
 
 export function Filters({ queues, hasAll, filter, rows = [], onChange, children }: Props) {
   const { topic, group, task, since, until } = filter;

@@ -6,6 +6,7 @@ import { errorLine } from "../topics/failure";
 import type { Run } from "./api";
 import { jobLink } from "./links";
 import { StateBadge } from "./StateBadge";
+import { TaskCell } from "./TaskCell";
 import { TaskName } from "./TaskName";
 
 export function RunTable({ runs, empty }: { runs: Run[]; empty: ReactNode }) {
@@ -18,8 +19,8 @@ export function RunTable({ runs, empty }: { runs: Run[]; empty: ReactNode }) {
       isTall
       minWidth={860}
       columns={[
-        { title: "Job", cell: (run) => <a href={jobLink(run.topic, run.job, run.group)} title={run.id ?? undefined}>{run.id ?? run.job}</a>, width: "13%" },
-        { title: "Task", cell: (run) => <span className="task-and-queue"><TaskName name={run.task ?? UNKNOWN} /> <small>{run.topic}</small></span>, width: "25%", isWide: true },
+        { title: "Job", cell: (run) => <a href={jobLink(run.topic, run.job, run.group)}><TaskName name={run.id ?? run.job} /></a>, width: "13%" },
+        { title: "Task", cell: (run) => <span className="task-and-queue"><TaskCell name={run.task ?? UNKNOWN} /> <small>{run.topic}</small></span>, width: "25%", isWide: true },
         { title: "Ended", cell: (run) => dateTime(run.ended_at), width: "165px", isWide: true },
         { title: "Attempt", cell: (run) => run.attempt, isNumber: true, width: "84px" },
         { title: "Waited", cell: (run) => elapsed(run.wait_ms), isNumber: true, width: "100px" },

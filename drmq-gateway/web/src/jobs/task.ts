@@ -13,3 +13,11 @@ export function taskOf(value: string | null | undefined): string | undefined {
     return undefined;
   }
 }
+
+const NAME_FITS = 28;
+
+/** The module ends with its separator. */
+export function splitLongName(name: string) {
+  const [, module, end] = /^(.+[./:])([^./:]+)$/.exec(name) ?? [];
+  return name.length > NAME_FITS && module && end ? { module, end } : undefined;
+}
