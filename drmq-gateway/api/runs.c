@@ -154,9 +154,10 @@ static int report_tasks(struct http_request *q, drmq_client *c) {
                         append(&histogram, json_pack("{sf sf sI}",
                                 "from_ms", (double) run_bucket_start_usec(k) / 1000,
                                 "to_ms", (double) run_bucket_start_usec(k + 1) / 1000, "count", (json_int_t) counts[k]));
-        return http_reply_json(q, 200, json_pack("{sO sI sO sO sb sb}",
+        return http_reply_json(q, 200, json_pack("{sO sI sO sO sb sb so}",
                 "tasks", tasks, "step_ms", (json_int_t) report.step_ms, "series", series, "histogram", histogram,
-                "enabled", !report.is_off, "incomplete", report.is_incomplete));
+                "enabled", !report.is_off, "incomplete", report.is_incomplete,
+                "complete_since", number_if(report.complete_since_ms > 0, report.complete_since_ms)));
 }
 /* clang-format on */
 
@@ -210,17 +211,20 @@ static int list_runs(struct http_request *q, drmq_client *c) {
                 cursor = (struct drmq_job_cursor){ .partition = run->job.partition,
                                                    .offset = run->stamp };
         }
-        return http_reply_json(q,
-                               200,
-                               json_pack("{sO ss? sb sb}",
-                                         "runs",
-                                         runs,
-                                         "next_cursor",
-                                         page.has_more ? job_cursor_format(&cursor, next) : NULL,
-                                         "enabled",
-                                         !page.is_off,
-                                         "incomplete",
-                                         page.is_incomplete));
+        return http_reply_json(
+                q,
+                200,
+                json_pack("{sO ss? sb sb so}",
+                          "runs",
+                          runs,
+                          "next_cursor",
+                          page.has_more ? job_cursor_format(&cursor, next) : NULL,
+                          "enabled",
+                          !page.is_off,
+                          "incomplete",
+                          page.is_incomplete,
+                          "complete_since",
+                          number_if(page.complete_since_ms > 0, page.complete_since_ms)));
 }
 
 /* Reports the newest job of each id and partition. */

@@ -6,6 +6,7 @@
 
 #include "api/jobs/run-history.h"
 #include "base/logging.h"
+#include "base/text/format.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
@@ -26,12 +27,17 @@ static int parse_bound(const struct options *o, int is_until, const char *value)
         return 0;
 }
 
-static void warn_of_gaps(bool is_off, bool is_incomplete) {
+static void warn_of_gaps(bool is_off, bool is_incomplete, uint64_t complete_since_ms) {
+        char text[FORMAT_MAX];
+
         if (is_off)
                 log_warning("The history is turned off, because history.max_size is off");
         else if (is_incomplete)
                 log_warning(
-                        "Some runs are missing, because the history had reached history.max_size or a disk was full");
+                        "Some runs are missing, because the history had reached history.max_size or a disk was full%s%s",
+                        complete_since_ms > 0 ? ". It is complete since " : "",
+                        complete_since_ms > 0 ? format_time_ms(text, (int64_t) complete_since_ms)
+                                              : "");
 }
 
 static int tasks(char **args, size_t n_args, void *userdata) {
@@ -74,7 +80,7 @@ static int tasks(char **args, size_t n_args, void *userdata) {
                 output_number_if_known(o, s->n_timed > 0, s->max_usec);
                 output_number_if_known(o, s->n_timed > 0, s->total_usec);
         }
-        warn_of_gaps(report.is_off, report.is_incomplete);
+        warn_of_gaps(report.is_off, report.is_incomplete, report.complete_since_ms);
         return view_show(v, o);
 }
 
@@ -152,7 +158,8 @@ static int follow(const struct view *v) {
                 r = show_page(v, tail.is_following ? RUNS_PAGE_MAX : arg_limit ?: FOLLOW_LIMIT_DEFAULT, &tail, &page);
                 page.is_incomplete &= tail.is_following;
                 warn_of_gaps(page.is_off && !last.is_off,
-                             page.is_incomplete && !last.is_incomplete);
+                             page.is_incomplete && !last.is_incomplete,
+                             page.complete_since_ms);
                 tail.is_following = true;
         } while (r >= 0 && has_reader_after(page.has_more ? 0 : FOLLOW_PAUSE_MS) &&
                  interrupt_count() == 0);
@@ -161,6 +168,7 @@ static int follow(const struct view *v) {
 
 static int history(char **args, size_t n_args, void *userdata) {
         uint64_t n_left = arg_limit ?: arg_filter.since_ms > 0 ? UINT64_MAX : LIMIT_DEFAULT;
+        uint64_t oldest_ms = 0;
         const struct view *v = userdata;
         struct run_page page = {};
         int r;
@@ -177,12 +185,15 @@ static int history(char **args, size_t n_args, void *userdata) {
                 if (r < 0 || page.n == 0)
                         break;
                 n_left -= page.n;
+                oldest_ms = page.runs[page.n - 1].ended_ms;
                 arg_filter.before = page.runs[page.n - 1].stamp;
                 arg_filter.before_partition = page.runs[page.n - 1].job.partition;
         } while (page.has_more && n_left > 0 && has_reader_after(0));
         if (page.has_more && n_left == 0 && arg_limit == 0)
                 log_notice("There are older runs. Use --since or --limit to see them");
-        warn_of_gaps(page.is_off, page.is_incomplete && !page.has_more);
+        warn_of_gaps(page.is_off,
+                     page.is_incomplete && (!page.has_more || oldest_ms < page.complete_since_ms),
+                     page.complete_since_ms);
         return r;
 }
 

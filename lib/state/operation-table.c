@@ -378,6 +378,8 @@ static const struct operation_type group_rows[] = {
         [GROUP_OP_HISTORY] = { FEATURE_LEVEL_HISTORY, run_history_apply_limits,
                 { ULEB(n_bytes), ULEB(duration_ms), ULEB(time_ms), U8(flag) }, .has_result = true,
                 .text = "keep {n_bytes} bytes of runs for {duration_ms} ms{flag||, and drop new ones}" },
+        [GROUP_OP_HISTORY_SHARES] = { FEATURE_LEVEL_HISTORY_SHARES, run_history_apply_shares,
+                .text = "divide the history of runs among the partitions", .has_result = true },
         [GROUP_OP_RUN_REPORTS] = { FEATURE_LEVEL_HISTORY, run_history_apply_reports, { BLOB },
                 .text = "reports of runs, bytes {n}", .has_result = true },
         [GROUP_OP_JOB_LINK] = { FEATURE_LEVEL_JOB_IDS, job_link_apply,

@@ -105,6 +105,7 @@ static const struct section sections[] = {
         { 171, reservations_are_used, reservations_encode, reservations_decode },
         { 181, final_cancels_are_used, final_cancels_encode, final_cancels_decode },
         { 194, schedule_skips_are_used, schedule_skips_encode, schedule_skips_decode },
+        { 196, run_history_has_shares, run_history_encode_shares, run_history_decode_shares },
         { 197, group_running_is_used, group_running_encode, group_running_decode },
         { 0 },
 };

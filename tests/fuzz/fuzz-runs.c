@@ -24,7 +24,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
         byte_reader_init(&b, memcpy(c->data, data, n), n);
         while (run_chunk_next(c, &b, &record))
                 run_text_format(record.worker, text, sizeof(text));
-        run_chunk_add_counts(c, counts);
+        for (unsigned is_reduced = 0; is_reduced < 2; is_reduced++) {
+                struct run_step step;
+
+                c->ends = is_reduced ? UINT64_MAX : 0;
+                for (size_t at = 0; run_chunk_next_step(c, &at, &step);)
+                        run_step_add_counts(&step, counts);
+        }
         run_text_format(run_task_of(data, n), text, sizeof(text));
         return 0;
 }

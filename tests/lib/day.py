@@ -53,7 +53,7 @@ def new_error(rng: random.Random) -> str:
         ("mail/backend.py", 41, "deliver",
          f"smtplib.SMTPRecipientsRefused: {''.join(rng.choices('abcdefghiklmnoprstu', k=8))}@example.com is unknown"),
         ("cache/pool.py", 203, "connect",
-         f"ConnectionError: <Connection object at 0x7f{rng.getrandbits(40):010x}> to 192.0.2.{rng.randrange(256)}:6379"),
+         f"ConnectionError: <Socket object at 0x7f{rng.getrandbits(40):010x}> to 192.0.2.{rng.randrange(256)}:6379"),
     ])
     return f'Traceback (most recent call last):\n  File "/srv/storefront/{file}", line {line}, in {function}\n{message}'
 

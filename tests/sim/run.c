@@ -203,6 +203,8 @@ static void set_up_servers(struct run *run, uint64_t seed) {
                 /* On-demand shards. With five nodes, three are always left to hold them. */
                 if (has(run, SIM_PART_BALANCER) && run->n_servers == 5)
                         s->config.default_replicas = 3;
+                if (seed % 3 == 1) /* so that the history of runs is full */
+                        s->config.history_bytes = UINT64_C(2048) << seed % 5;
                 s->config.auto_create = c.auto_create;
                 s->config.default_partitions = c.default_partitions;
                 s->config.segment_bytes = c.segment_bytes;

@@ -35,11 +35,20 @@ static struct history_limits wanted_limits(const struct broker *b, const struct 
         return l;
 }
 
+/* Shares matter only near the limit. Until they are logged, the tools of earlier releases can read the shard's backups. */
+static bool needs_shares(const struct broker *b, const struct run_history *h, uint64_t max_bytes) {
+        return !h->has_shares && max_bytes > 0 &&
+               broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_HISTORY_SHARES &&
+               (h->n_bytes > HISTORY_BYTES_DEFAULT / 64 || max_bytes < HISTORY_BYTES_DEFAULT);
+}
+
 bool history_prepare(struct broker *b, struct shard *s, struct byte_writer *w) {
         struct run_history *h = &s->state->groups.history;
         const struct history_limits l = wanted_limits(b, s);
 
         h->observer = (struct run_observer){ count_run, b, s };
+        if (needs_shares(b, h, l.max_bytes))
+                run_history_write_shares(w ?: coordinator_write(s->coordinator));
         if (l.max_bytes != h->limits.max_bytes ||
             (l.max_bytes > 0 &&
              (l.max_age_ms != h->limits.max_age_ms || l.is_short != h->limits.is_short)))

@@ -15,6 +15,7 @@ struct reading {
         struct run_page page;
         struct map tasks, steps;
         size_t n_partitions; /* that the shards have reported on */
+        uint64_t step_ms;    /* the longest one that a shard has reported */
         bool lacks_memory;
 };
 
@@ -128,6 +129,8 @@ static int on_response(int r, const ProtobufCMessage *answer, void *userdata) {
         x->page.has_more |= m->has_more;
         x->page.is_off |= m->is_off;
         x->page.is_incomplete |= m->is_incomplete;
+        x->page.complete_since_ms = MAX(x->page.complete_since_ms, m->complete_since_ms);
+        x->step_ms = MAX(x->step_ms, m->step_ms);
         return x->lacks_memory ? client_no_memory(x->client) : 0;
 }
 
@@ -277,6 +280,23 @@ static int total_compare(const void *a, const void *b) {
         return CMP(y->sums.total_usec, x->sums.total_usec) ?: task_compare(x, &y->node);
 }
 
+/* Gives all steps the length of the longest. */
+static void merge_steps(struct reading *x) {
+        struct task_step *last = NULL;
+
+        x->step_ms = MAX(x->step_ms, (uint64_t) x->request.step_ms);
+        MAP_FOREACH(&x->steps, n) {
+                struct task_step *step = CONTAINER_OF(n, struct task_step, node);
+
+                step->time_ms -= step->time_ms % x->step_ms;
+                if (last && last->time_ms == step->time_ms) {
+                        run_sums_add(&last->sums, &step->sums);
+                        map_remove(&x->steps, n);
+                } else
+                        last = step;
+        }
+}
+
 int client_report_tasks(drmq_client *c, const struct run_filter *f, struct task_report *ret) {
         struct reading x;
         int r;
@@ -288,8 +308,10 @@ int client_report_tasks(drmq_client *c, const struct run_filter *f, struct task_
         r = ask_shards(&x, f);
         if (r < 0)
                 return r;
+        merge_steps(&x);
         *ret = (struct task_report){ .steps = x.steps,
-                                     .step_ms = x.request.step_ms,
+                                     .step_ms = x.step_ms,
+                                     .complete_since_ms = x.page.complete_since_ms,
                                      .is_off = x.page.is_off,
                                      .is_incomplete = x.page.is_incomplete };
         ret->tasks = keep(&x, NULL, (x.tasks.n_nodes + 1) * sizeof(void *));

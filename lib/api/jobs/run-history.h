@@ -42,6 +42,7 @@ struct run_page {
         struct run_info *runs; /* the newest first */
         size_t n;
         bool has_more, is_off, is_incomplete;
+        uint64_t complete_since_ms; /* with is_incomplete: no later run is missing */
 };
 
 /* Lists up to @limit runs, or when following, that many from each shard. @tail may be NULL. */
@@ -70,6 +71,7 @@ struct task_report {
         struct map steps; /* by time */
         uint64_t step_ms;
         bool is_off, is_incomplete;
+        uint64_t complete_since_ms; /* with is_incomplete: no later run is missing */
 };
 
 int client_report_tasks(drmq_client *c, const struct run_filter *f, struct task_report *ret);

@@ -523,3 +523,29 @@ TEST(which_packs_are_rewritten) {
                 ASSERT_TRUE(plan.n_packs == 0 || plan.at == cases[i].at);
         }
 }
+
+TEST(a_large_checkpoint_delays_a_small_flush_but_not_a_purge) {
+        for (unsigned purges = 0; purges < 2; purges++) {
+                struct node n;
+                uint64_t index;
+
+                begin(&n, 1);
+                set_retention(&n, "deleted", 1000);
+                broker_fixture_run(&n.f, 2 * WITHIN_USEC);
+                shard_of(&n)->checkpoint_body_bytes = 16 << 20;
+                index = shard_of(&n)->checkpoint_index;
+                produce(&n, n.deleted, 'D', 1);
+                produce(&n, n.purged, 'P', 1);
+                broker_fixture_run(&n.f, 10 * WITHIN_USEC);
+                ASSERT_EQ(shard_of(&n)->checkpoint_index, index);
+                if (purges)
+                        purge(&n, n.purged, 1);
+                for (unsigned i = 0; i < (purges ? 100 : 1000); i++) {
+                        broker_fixture_run(&n.f, WITHIN_USEC / 100);
+                        ASSERT_FALSE(status_of(&n).is_overdue);
+                }
+                ASSERT_FALSE(disk_has(&n, 'D'));
+                ASSERT_EQ(disk_has(&n, 'P'), !purges);
+                end(&n);
+        }
+}

@@ -562,3 +562,51 @@ TEST(the_bytes_of_a_record_never_change) {
                    bytes,
                    sizeof(bytes));
 }
+
+static struct world world_with_shares(uint64_t max_bytes) {
+        struct world w = world_with_history(max_bytes);
+
+        w.twin = world_with_history(max_bytes).state;
+        run_history_write_shares(&w.body);
+        apply_body(&w, ENTRY_GROUP);
+        return w;
+}
+
+TEST(shares_keep_the_limit_and_account_for_each_run_across_checkpoints) {
+        for (uint64_t seed = 0; seed < 10; seed++) {
+                _cleanup_(world_done) struct world w = world_with_shares(UINT64_C(200) << seed);
+                struct random random;
+                uint64_t n_runs = 0;
+
+                random_init(&random, seed);
+                for (unsigned i = 0; i < 200; i++) {
+                        const unsigned n = 1 + (unsigned) random_below(&random, 60);
+
+                        run_task(&w,
+                                 (char[]){ (char) ('a' + random_below(&random, 9)), 0 },
+                                 n,
+                                 i % 20 ? OUTCOME_ACK : OUTCOME_REJECT);
+                        n_runs += n;
+                        ASSERT_LE(w.state->groups.history.n_bytes, UINT64_C(200) << seed);
+                        pass_time(&w, (int64_t) random_below(&random, 400000));
+                }
+                for (char task[] = "a"; task[0] < 'j'; task[0]++)
+                        n_runs -= count_runs(&w, task, RUNS_PASSED) +
+                                  count_runs(&w, task, RUNS_FAILED);
+                ASSERT_EQ(n_runs, w.state->groups.history.n_dropped);
+                pass_time(&w, 90000000);
+                ASSERT_EQ(w.state->groups.history.n_bytes, 0);
+        }
+}
+
+TEST(names_that_occur_once_do_not_displace_the_regular_tasks_of_their_partition) {
+        _cleanup_(world_done) struct world w = world_with_shares(64 << 10);
+
+        run_task(&w, "regular", 100, OUTCOME_ACK);
+        for (unsigned i = 0; i < 500; i++)
+                run_task(&w,
+                         (char[]){ (char) ('a' + i % 26), (char) ('a' + i / 26), 0 },
+                         1,
+                         OUTCOME_ACK);
+        ASSERT_EQ(count_runs(&w, "regular", RUNS_PASSED), 100);
+}

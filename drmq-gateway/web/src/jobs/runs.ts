@@ -39,5 +39,6 @@ export async function mergeRuns({ starts, ...query }: Omit<RunQuery, "topic"> & 
     if (skip === read.length) return next_cursor ? [{ ...start, cursor: next_cursor, skip: 0 }] : [];
     return [{ ...start, cursor, skip, until: start.until ?? String(Math.max(...read.map((run) => run.ended_at))) }];
   });
-  return { runs, problem, enabled: rows.every((row) => row.enabled), incomplete: rows.some((row) => row.incomplete), next: next.length > 0 ? next : undefined };
+  const complete_since = Math.max(0, ...rows.map((row) => row.complete_since ?? 0));
+  return { runs, problem, complete_since, enabled: rows.every((row) => row.enabled), incomplete: rows.some((row) => row.incomplete), next: next.length > 0 ? next : undefined };
 }

@@ -70,8 +70,22 @@ static uint64_t stamp_after(const struct query *x, const struct topic_partition 
 }
 
 static void note_loss(struct query *x, uint64_t stamp, uint64_t after) {
-        if (stamp > after && stamp >> STAMP_BITS >= x->since_ms)
-                x->response.is_incomplete = true;
+        if (stamp <= after || stamp >> STAMP_BITS < x->since_ms)
+                return;
+        x->response.is_incomplete = true;
+        x->response.complete_since_ms =
+                MAX(x->response.complete_since_ms, (stamp >> STAMP_BITS) + 1);
+}
+
+/* The removed series of a partition may have had any group and task. */
+static void note_removed_series(struct query *x, const struct run_series *note) {
+        const struct run_key key = { note->key.partition_id,
+                                     x->q->group,
+                                     text_of_bytes(x->q->task) };
+        const struct topic_partition *tp = select_key(x, &key);
+
+        if (tp)
+                note_loss(x, note->streams->lost_stamp, stamp_after(x, tp));
 }
 
 /* ---- Records ---- */
@@ -273,19 +287,24 @@ static void write_task(struct query *x,
                 (step_ms == RUN_SHORT_STEP_MS ? RUNS_SHORT_STEPS : RUNS_LONG_STEPS);
         uint64_t counts[RUN_BUCKETS] = {};
         struct run_sums sums = {};
+        struct run_step step;
 
         note_loss(x, t->lost_stamp, 0);
-        LIST_FOREACH(&t->chunks, c, struct run_chunk, link) {
-                const uint64_t age = newest_step(x) - c->min_ms / step_ms;
+        LIST_FOREACH(&t->chunks, c, struct run_chunk, link)
+                for (size_t at = 0; run_chunk_next_step(c, &at, &step);) {
+                        const uint64_t age = newest_step(x) - step.start_ms / step_ms,
+                                       length_ms = step_ms << step.shift;
 
-                if (c->last_stamp >> STAMP_BITS < x->since_ms ||
-                    c->min_ms + step_ms <= x->since_ms || c->min_ms > x->until_ms ||
-                    age >= STEPS_MAX)
-                        continue;
-                run_sums_add(&sums, &c->sums);
-                run_sums_add(x->steps + age, &c->sums);
-                run_chunk_add_counts(c, counts);
-        }
+                        if (step.last_ms < x->since_ms ||
+                            step.start_ms + length_ms <= x->since_ms ||
+                            step.start_ms > x->until_ms || age >= STEPS_MAX)
+                                continue;
+                        run_sums_add(&sums, &step.sums);
+                        run_sums_add(x->steps + age, &step.sums);
+                        run_step_add_counts(&step, counts);
+                        if (step.shift > 0)
+                                x->response.step_ms = MAX(x->response.step_ms, length_ms);
+                }
         if (sums.n_runs == 0)
                 return;
         byte_writer_string(w, topic);
@@ -319,6 +338,8 @@ static void respond(struct request *r, struct query *x) {
                 const struct hit hit = { .key = series->key,
                                          .partition = select_key(x, &series->key) };
 
+                if (run_series_is_note(series))
+                        note_removed_series(x, series);
                 if (hit.partition && x->q->step_ms > 0)
                         write_task(x, series, hit.partition->topic->name, &tasks);
                 if (!hit.partition || x->q->step_ms > 0)

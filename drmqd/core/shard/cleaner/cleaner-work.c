@@ -614,8 +614,23 @@ static bool is_probe_requested(const struct cleaner *c) {
         return c->status.is_cleaning && c->probed_index < c->request_index;
 }
 
+/* A flush writes two checkpoints. If it would free less than one, and no purge depends on it, it is delayed in proportion
+ * to their size. A quiet shard then writes about 1 MiB of checkpoints in each half of log.clean_within. */
+static usec_t flush_delay_usec(const struct cleaner *c) {
+        const uint64_t period_bytes = UINT64_C(512) << 10, n_periods_max = 24;
+        const struct shard *s = c->shard;
+        const uint64_t n_periods =
+                MIN((uint64_t) s->checkpoint_body_bytes / period_bytes, n_periods_max);
+
+        if (n_periods == 0 || c->has_erasures ||
+            used_bytes_after(s->log, shard_log_store(s->log)->last_index) >=
+                    s->checkpoint_body_bytes)
+                return c->config.within_usec / 2;
+        return c->config.within_usec / 2 * n_periods;
+}
+
 static bool try_probe(struct cleaner *c) {
-        usec_t due_usec = usec_add(c->deleted_usec, c->config.within_usec / 2);
+        usec_t due_usec = usec_add(c->deleted_usec, flush_delay_usec(c));
 
         /* A flush ends, and segments that can be adopted go, before the next probe. */
         if (c->deleted_usec == 0 || c->flush_index > 0 ||

@@ -353,6 +353,14 @@ void cleaner_check(struct cleaner *c) {
                 cleaner_wake(c, 0);
 }
 
+/* Ordinary deletions may have waited for longer than log.clean_within, which must not make a new purge overdue. */
+static void note_erasure(struct cleaner *c) {
+        if (!c->has_erasures)
+                c->deleted_usec = MAX(c->deleted_usec,
+                                      usec_sub(io_now(c->shard->io), c->config.within_usec / 2));
+        c->has_erasures = true;
+}
+
 void cleaner_on_applied(struct cleaner *c) {
         const struct state *state = c->shard->state;
         const struct policies *ps = &state->policies;
@@ -369,7 +377,8 @@ void cleaner_on_applied(struct cleaner *c) {
         if (c->deleted_usec == 0)
                 c->deleted_usec = MAX(io_now(c->shard->io), (usec_t) 1);
         c->barrier_error = 0;
-        c->has_erasures |= is_first || ps->n_erasures != c->seen_erasures;
+        if (is_first || ps->n_erasures != c->seen_erasures)
+                note_erasure(c);
         c->seen_deletions = ps->n_deletions;
         c->seen_erasures = ps->n_erasures;
         c->must_survey = true;
@@ -390,7 +399,8 @@ static void on_barrier(struct shard_read *read, int error) {
         c->request_index = s->state->index;
         if (c->deleted_usec == 0)
                 c->deleted_usec = MAX(io_now(s->io), (usec_t) 1);
-        c->has_erasures = c->must_survey = true;
+        note_erasure(c);
+        c->must_survey = true;
         c->survey_usec = c->adopt_usec = c->rewrite_usec = 0;
         compactor_request(c->compactor);
         cleaner_wake(c, 0);

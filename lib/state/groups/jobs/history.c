@@ -32,8 +32,15 @@ static uint64_t series_bytes(const struct run_key *key) {
         return SERIES_OVERHEAD_BYTES + strlen(key->group) + key->task.n;
 }
 
-/* Finds or adds the series. Returns NULL without memory. */
-static struct run_series *series_get(struct run_history *h, const struct run_key *key) {
+uint64_t run_series_bytes(const struct run_series *x) {
+        uint64_t n = series_bytes(&x->key);
+
+        for (size_t i = 0; i < _RUNS_STREAM_MAX; i++)
+                n += x->streams[i].n_bytes;
+        return n;
+}
+
+struct run_series *run_series_get(struct run_history *h, const struct run_key *key) {
         struct run_series *x = series_of(map_find(&h->series, key));
         const size_t n = strlen(key->group) + 1;
 
@@ -52,7 +59,7 @@ static struct run_series *series_get(struct run_history *h, const struct run_key
         return x;
 }
 
-static void series_free(struct run_history *h, struct run_series *x) {
+void run_series_free(struct run_history *h, struct run_series *x) {
         for (struct run_stream *t = x->streams; t < x->streams + _RUNS_STREAM_MAX; t++) {
                 LIST_FOREACH(&t->chunks, c, struct run_chunk, link)
                         mem_free(c);
@@ -75,7 +82,7 @@ static void forget_reports(struct run_history *h) {
 
 void run_history_done(struct run_history *h) {
         MAP_FOREACH(&h->series, n)
-                series_free(h, series_of(n));
+                run_series_free(h, series_of(n));
         forget_reports(h);
 }
 
@@ -85,7 +92,7 @@ void run_history_forget(struct run_history *h, uint64_t partition_id) {
 
         while ((x = series_of(map_find_ge(&h->series, &key))) &&
                x->key.partition_id == partition_id)
-                series_free(h, x);
+                run_series_free(h, x);
 }
 
 /* ---- Limits ---- */
@@ -104,26 +111,27 @@ static uint64_t series_trim(struct run_history *h, struct run_series *x, uint64_
                         if ((c->last_stamp >> STAMP_BITS) + age_ms >= h->swept_ms) {
                                 if (t->n_bytes <= cap)
                                         break;
-                                t->lost_stamp = c->last_stamp;
+                                t->lost_stamp = MAX(t->lost_stamp, c->last_stamp);
                                 h->n_dropped += i <= RUNS_FAILED ? c->sums.n_runs : 0;
                         }
-                        t->n_bytes -= run_chunk_bytes(c);
                         h->n_bytes -= run_chunk_bytes(c);
-                        list_remove(&c->link);
-                        mem_free(c);
+                        run_stream_remove(t, c);
                 }
                 largest = MAX(largest, t->n_bytes);
                 lost_stamp = MAX(lost_stamp, t->lost_stamp);
         }
+        if (run_series_is_note(x) && cap == UINT64_MAX &&
+            (lost_stamp >> STAMP_BITS) + h->limits.max_age_ms >= h->swept_ms)
+                return largest;
         if (largest == 0) {
                 h->lost_stamp = MAX(h->lost_stamp, lost_stamp);
-                series_free(h, x);
+                run_series_free(h, x);
         }
         return largest;
 }
 
 /* I2. It frees a little more than it must, because each pass visits all series. */
-static void history_trim(struct run_history *h) {
+static int history_trim(struct run_history *h) {
         const uint64_t max = h->limits.max_bytes, goal = h->n_bytes > max ? max - max / 16 : max;
         uint64_t cap = UINT64_MAX;
 
@@ -136,8 +144,12 @@ static void history_trim(struct run_history *h) {
 
                         largest = MAX(largest, size);
                 }
+                if (h->has_shares && cap == UINT64_MAX && h->n_bytes > goal &&
+                    run_history_reduce(h, goal) < 0)
+                        return -ENOMEM;
                 cap = MIN(largest / 8 * 7, goal);
         } while (h->n_bytes > goal);
+        return 0;
 }
 
 static uint64_t append_ms_of(const struct groups *gs) {
@@ -153,7 +165,7 @@ void run_history_begin_entry(struct groups *gs) {
         if (h->n_bytes == 0 || append_ms_of(gs) < h->swept_ms + SWEEP_MS)
                 return;
         h->swept_ms = append_ms_of(gs);
-        history_trim(h);
+        (void) history_trim(h); /* it needs no memory while I2 holds */
 }
 
 void run_history_write_limits(struct byte_writer *w, const struct history_limits *limits) {
@@ -173,7 +185,16 @@ int run_history_apply_limits(struct state *s, struct operation *op) {
         h->limits =
                 (struct history_limits){ op->n_bytes, op->duration_ms, op->time_ms, op->flag != 0 };
         h->swept_ms = append_ms_of(&s->groups);
-        history_trim(h);
+        return history_trim(h) ?: GROUP_DONE;
+}
+
+void run_history_write_shares(struct byte_writer *w) {
+        byte_writer_uleb(w, 0);
+        byte_writer_u8(w, GROUP_OP_HISTORY_SHARES);
+}
+
+int run_history_apply_shares(struct state *s, _unused_ struct operation *op) {
+        s->groups.history.has_shares = true;
         return GROUP_DONE;
 }
 
@@ -276,7 +297,7 @@ static int store_run(struct run_history *h,
                 [RUNS_SHORT_STEPS] = RUN_SHORT_STEP_MS, [RUNS_LONG_STEPS] = RUN_LONG_STEP_MS
         };
         const size_t skipped = RUN_FAILURES >> r->end & 1 ? RUNS_PASSED : RUNS_FAILED;
-        struct run_series *x = series_get(h, key);
+        struct run_series *x = run_series_get(h, key);
 
         if (!x)
                 return -ENOMEM;
@@ -288,9 +309,7 @@ static int store_run(struct run_history *h,
                         return n;
                 h->n_bytes += (uint64_t) n;
         }
-        if (h->n_bytes > h->limits.max_bytes)
-                history_trim(h);
-        return 0;
+        return h->n_bytes > h->limits.max_bytes ? history_trim(h) : 0;
 }
 
 int run_history_add(const struct lease *l, uint64_t first, uint64_t last, enum run_end end) {
@@ -363,7 +382,7 @@ static int series_decode(struct state *s, struct byte_reader *b) {
         if (!group || b->failed || key.task.n > RUN_TEXT_MAX ||
             !state_partition(s, key.partition_id) || map_find_ge(&h->series, &key))
                 return byte_reader_result(b) ?: -EBADMSG;
-        x = series_get(h, &key);
+        x = run_series_get(h, &key);
         if (!x)
                 return -ENOMEM;
         for (struct run_stream *t = x->streams; t < x->streams + _RUNS_STREAM_MAX; t++) {
@@ -392,4 +411,16 @@ int run_history_decode(struct state *s, struct byte_reader *b) {
         while (r >= 0 && byte_reader_left(b) > 0)
                 r = series_decode(s, b);
         return is_short > 1 ? -EBADMSG : r;
+}
+
+bool run_history_has_shares(const struct state *s) {
+        return s->groups.history.has_shares;
+}
+
+/* The section is empty. */
+void run_history_encode_shares(_unused_ const struct state *s, _unused_ struct byte_writer *w) {}
+
+int run_history_decode_shares(struct state *s, _unused_ struct byte_reader *b) {
+        s->groups.history.has_shares = true;
+        return 0;
 }
