@@ -61,7 +61,8 @@ counts() { drmqctl metrics | sed -n "s/^drmq_task_runs_total{topic=\"$topic\".*t
                 as "$1" drmqctl dlq show g "$topic" --json
                 for state in running ready dead; do as "$1" drmqctl jobs list g "$topic" --state $state --json; done
                 for path in "topics/$topic/"{partitions/0/results/0,'jobs/find?job=a'} 'jobs/search?id=a'; do
-                        http GET "/$path" -u "$1:the secret of $1" && cat "$reply"
+                        http GET "/$path" -u "$1:the secret of $1"
+                        cat "$reply"
                 done
         }
         shows() { as "$1" drmqctl jobs show "$topic" "${3:-a}" --json | grep "$2"; } # USER TEXT [ID]

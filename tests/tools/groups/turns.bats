@@ -31,6 +31,21 @@ receives() { [[ " $(receive -n 4) " == *" $1 "* ]]; }
         [ "$(receive --fair -n 9)" = "urgent1 urgent2 b1 c1 b2 a1 a2 a3 a4" ] # the urgent jobs count for their key
 }
 
+@test "a worker with slow commands of one key keeps running those of another" {
+        has_run() { [ "$(grep -c q ran)" = 20 ]; }
+
+        # The first commands are slow enough to suspend prefetching. Those of key s last until the lock is released.
+        drmq-send "$topic" --priority 1 first first first first
+        send_keyed s{1..20} q{1..20}
+        exec 8>lock
+        flock 8
+        timeout 120 drmq-recv "$topic" -g "$group" --fair -P 4 -n 44 \
+                --exec 'case $(cat) in f*) sleep 0.3 ;; s*) flock lock true ;; q*) echo q >>ran ;; esac' 3>&- 8>&- &
+        wait_until has_run
+        flock -u 8
+        wait $!
+}
+
 @test "a worker says that it has stored --fair" {
         drmq-recv "$topic" -g "$group" --fair -e 2>said
         grep -F 'Stored --fair=on for all topics' said
