@@ -46,20 +46,23 @@ def measure_day(node: day.Node, n_runs: int) -> Figures:
 
 
 def written_bytes(node: day.Node) -> int:
-    return int(Path(f"/proc/{node.pid}/io").read_text().split("write_bytes:")[1].split()[0])
+    """The field write_bytes would count a whole folio of the page cache for each small write."""
+    return int(Path(f"/proc/{node.pid}/io").read_text().split("wchar:")[1].split()[0])
 
 
 def measure_quiet(node: day.Node, n_periods: int) -> Figures:
     """One second stands for five minutes, because the cleaner does not follow the wall clock."""
     rng, written = random.Random(2), []
+    # The commit journal would start only because of that speed.
+    node.drmqctl("config", "set", "log.journal_size", "off")
     node.drmqctl("config", "set", "log.clean_within", "2s")
-    for _ in range(5 + n_periods):  # the first five clean up after the day
+    for _ in range(10 + n_periods):  # the first ten clean up after the day
         end = time.monotonic() + 1
         for _ in range(30):
             node.work([day.new_run(rng)])
         time.sleep(max(0, end - time.monotonic()))
         written.append(written_bytes(node))
-    return {"quiet_mib_in_5_minutes": round((written[-1] - written[4]) / n_periods / 2**20, 2)}
+    return {"quiet_mib_in_5_minutes": round((written[-1] - written[9]) / n_periods / 2**20, 2)}
 
 
 def measure_flood(node: day.Node, n_names: int) -> Figures:
@@ -78,7 +81,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=1_000_000)
     parser.add_argument("--names", type=int, default=30_000, help="jobs with different names in another queue")
-    parser.add_argument("--quiet-periods", type=int, default=25, help="of five minutes, with a job in ten seconds")
+    parser.add_argument("--quiet-periods", type=int, default=50, help="of five minutes, with a job in ten seconds")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the node")
     options = parser.parse_args()
     with day.Node(options.set) as node:
