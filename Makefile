@@ -41,7 +41,8 @@ PKG_CONFIG ?= pkg-config
 OBJCOPY ?= objcopy
 CLANG ?= clang
 FUZZ_SECONDS ?= 10
-# The commits that later builds stay compatible with.
+# The commits that later builds stay compatible with, each below its version. Scripts read the list as one line.
+#           0.2.0   0.3.0    0.4.0    0.5.0    0.6.0    0.7.0    0.8.0
 RELEASES := f0783d1 14f2cf83 f55be4d1 d81e1626 c129406b a4424656 9354c140
 TEST_JOBS ?= $(shell nproc)
 

@@ -43,6 +43,18 @@ pairs() { # ROW OWN:PEER...
 
 publish() { tests/bench/publish.py "$@"; }
 
+@test "a headline from a table of ratios must say which direction is better" {
+        sed -i 's/kind = "peers"/kind = "baseline"/; s/, better = "lower"//' tests/bench/figures/plan.toml
+        git -c user.name=test -c user.email=test@localhost commit -qam ratios
+        run -1 publish run build/bin
+        [[ $output == *'headline "delay" must say which direction is better'* ]]
+
+        sed -i '/^headline/s/title/better = "lower", title/' tests/bench/figures/plan.toml
+        git -c user.name=test -c user.email=test@localhost commit -qam direction
+        publish run build/bin
+        grep -Fx '| Latency | 3.0 ms | Peer: 2.0 ms | Peer, 1.5× (1.5–3.0) |' README.md
+}
+
 @test "the tables show both sides and the better one, and the check fails if a page or the chart differs" {
         publish run build/bin
         grep -Fx '| Rate | 3,000/s | Peer: 1,000/s | DRMQ, 3.0× (2.0–4.0) | 1 |' docs/performance.md
@@ -51,7 +63,7 @@ publish() { tests/bench/publish.py "$@"; }
         grep -Fx '2. Not synced.' docs/performance.md
         [ "$(grep -o '>[A-Za-z]* (only DRMQ syncs)<' docs/peers.svg)" = '>Tie (only DRMQ syncs)<' ]
         grep -F "Version 1.2.3 (commit $(git rev-parse --short=8 HEAD))" docs/performance.md
-        grep -Fx '| Latency | 3.0 ms | Peer: 2.0 ms | Peer, 1.5× |' README.md
+        grep -Fx '| Latency | 3.0 ms | Peer: 2.0 ms | Peer, 1.5× (1.5–3.0) |' README.md
         [ "$(jq '.runs[1].turns.delay.DRMQ == [3, 3, 3, 3, 6]' tests/bench/results.json)" = true ]
 
         for file in README.md docs/performance.md docs/peers.svg; do

@@ -82,10 +82,12 @@ def check_plan(plan: Json) -> None:
             raise PublishError(f'{name} names the unknown table "{row["table"]}".')
         if kinds[row["table"]] == "peers" and (row.get("better") not in ("higher", "lower") or not row.get("settings")):
             raise PublishError(f"{name} must say which direction is better, and how the peer was tuned.")
-    compared = {row["id"] for row in plan["row"] if kinds[row["table"]] == "peers"}
+    row_kinds = {row["id"]: kinds[row["table"]] for row in plan["row"]}
     for line in plan["headline"]:
-        if line["id"] not in compared:
+        if row_kinds.get(line["id"]) not in ("peers", "baseline"):
             raise PublishError(f'The headline "{line["id"]}" is not a row with a peer.')
+        if row_kinds[line["id"]] == "baseline" and line.get("better") not in ("higher", "lower"):
+            raise PublishError(f'The headline "{line["id"]}" must say which direction is better.')
 
 
 def run_names(command: Json) -> dict[str, str]:

@@ -2,6 +2,7 @@
 """Writes the rows as Markdown."""
 
 from collections.abc import Iterable
+from dataclasses import replace
 from statistics import median
 
 from .rows import Json, Row, number, own_versions
@@ -20,16 +21,21 @@ def compared(row: Row) -> list[str]:
     return [row.amount("DRMQ"), f"{row.other}: {row.amount(row.other)}" if row.other else ""]
 
 
-def verdict(row: Row, has_range: bool) -> str:
+def verdict(row: Row) -> str:
     winner, factors = row.winner()
     text = f"{winner.split(' (')[0]}, {number(median(factors), 2)}×" if winner else "neither"
-    return text + spread(factors) * has_range
+    return text + spread(factors)
+
+
+def headline(line: Json, row: Row) -> list[str]:
+    row = replace(row, better=row.better or line["better"])
+    return [line["title"], *compared(row), verdict(row) if row.other else ""]
 
 
 def peers(table: Json, rows: list[Row]) -> str:
     """Both sides, which of them is better, and a numbered note for each distinct text of settings."""
     notes = list(dict.fromkeys(" ".join(row.settings.split()) for row in rows))
-    lines = ([row.label, *compared(row), verdict(row, True), str(notes.index(" ".join(row.settings.split())) + 1)]
+    lines = ([row.label, *compared(row), verdict(row), str(notes.index(" ".join(row.settings.split())) + 1)]
              for row in rows)
     return (markdown([table["heading"], "DRMQ", "Peer", "Better", "Note"], lines) + "\n\n"
             + "\n".join(f"{i}. {note}" for i, note in enumerate(notes, 1)))
@@ -71,9 +77,8 @@ def regions(plan: Json, results: Json, rows: list[Row]) -> dict[str, str]:
     """Returns the text of each generated region of the pages, by its name."""
     kinds = {kind.__name__: kind for kind in (peers, baseline, columns)}
     by_id = {row.id: row for row in rows}
-    headlines = ([line["title"], *compared(by_id[line["id"]]), verdict(by_id[line["id"]], False)]
-                 for line in plan["headline"])
+    headlines = (headline(line, by_id[line["id"]]) for line in plan["headline"])
     return {"conditions": conditions(results, rows),
-            "headlines": markdown(["", "DRMQ", "Tuned peer", "Better"], headlines),
+            "headlines": markdown(["", "DRMQ", "Peer", "Better"], headlines),
             **{table["name"]: kinds[table["kind"]](table, [row for row in rows if row.table == table["name"]])
                for table in plan["table"]}}
