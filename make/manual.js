@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The manual's search. Passages are ranked by BM25, with more weight for headings and for the guides.
-// A word also matches as part of a longer name such as log.max_bytes.
+// A word also matches as part of a longer name such as log.max_bytes. A query that looks like code favours the heading with that name.
 
 const FILLERS = new Set("a an and are at be can do does for from get how i in is it my of on or the to use what when where which why with".split(" "));
 const SYNONYMS = [
@@ -9,7 +9,8 @@ const SYNONYMS = [
   "priority urgent", "graceful shutdown sigterm",
 ].map((words) => words.split(" ").map(stem));
 // The first pattern that matches a passage's address gives its weight.
-const WEIGHTS = [[/architecture|internals|drmq-log|drmq-protocol|examples\/|upgrading.html#(from|feature)/, 0.4], [/^docs\//, 1], [/^man\/.*[^3]\.html/, 0.55], [/^/, 0.4]];
+const WEIGHTS = [[/architecture|internals|drmq-log|drmq-protocol|examples\/|upgrading.html#(from|feature)/, 0.4],
+  [/reference\/(python|node|drmq-tasks)\./, 0.45], [/^docs\//, 1], [/^man\/.*[^3]\.html/, 0.55], [/^/, 0.4]];
 
 function stem(word) {
   const match = /^([a-z]{4,}?)(?:ically|ic|ies|ied|es|e|y)$|^([a-z]{3,}?)(?:ing|ed|(?<!s)s)$/.exec(word);
@@ -39,7 +40,8 @@ function search(passages, query) {
     const [inHeading, at] = [(heading || page).toLowerCase().includes(phrase), text.toLowerCase().indexOf(phrase)];
     if (missing > mayLack && !inHeading && at < 0) return [];
     const weight = WEIGHTS.find(([address]) => address.test(href))[1] * (inHeading ? 1.5 : at >= 0 ? 1.15 : 1) * (missing ? 0.75 : 1);
-    return [{ href, page, heading, text, at, score: weight * scores.reduce((sum, score) => sum + score[i], 0.01) }];
+    const isItsName = /[._]|^--|[a-z][A-Z]/.test(query) && [".", " "].some((mark) => ` ${heading}`.toLowerCase().endsWith(mark + phrase));
+    return [{ href, page, heading, text, at, score: (isItsName ? 3 : 1) * weight * scores.reduce((sum, score) => sum + score[i], 0.01) }];
   });
   return { found: found.sort((a, b) => b.score - a.score), anyTerm: pattern(variants.flat()) };
 }
