@@ -31,8 +31,13 @@ export const SERVICE = Symbol.for("drmq.service");
 export const runningJobs = new AsyncLocalStorage<RunningJob>();
 
 export type Service = Performer & { manifest: Manifest; hooks: ProcessHooks; outbox?: OutboxPool };
-export type TaskJob = Job<unknown> & { readonly task: string };
+/** The running job of a task, which hooks and `currentJob` provide. */
+export type TaskJob = Job<unknown> & {
+  /** The name of the job's task. */
+  readonly task: string;
+};
 
+/** The options of `new App()`. */
 export interface AppOptions extends QueueOptions {
   /** Marks the schedules of its tasks. Each App in a cluster needs its own. */
   name?: string;
@@ -44,14 +49,17 @@ export interface AppOptions extends QueueOptions {
   outbox?: OutboxPool;
 }
 
+/** The options of `App.declare`, which apply to each job of the task. */
 export interface DeclareOptions extends Pick<SendOptions, "priority" | "keepResult"> {
   /** The default is "tasks". */
   queue?: string;
+  /** No attempt starts after this time. A duration counts from when the job is due. */
   expires?: Duration;
 }
 
 /** By default a task has 35 attempts, a back-off from 2 s to 1 h, and a time limit of 30 minutes. With `cron` or `every`, workers declare a schedule for it. */
 export interface TaskOptions extends DeclareOptions, RetryOptions, Pick<ScheduleOptions, "cron" | "zone" | "every" | "noOverlap"> {
+  /** The job becomes a dead letter after this many failures. The default is 35. */
   attempts?: number;
   /** This task gets a DeadJob at least once for each job that becomes a dead letter, also after a timeout or a crash. */
   onDead?: DeadCallback;
@@ -81,6 +89,7 @@ export function findApp(module: Record<string, Record<string, unknown> | undefin
   return [module.app, module.default?.app, module.default, module.default?.default, ...Object.values(module)].find((value): value is App => value instanceof App);
 }
 
+/** A set of tasks, with their gateway and their hooks. Export it from the module that the worker loads. */
 export class App {
   readonly #client: Client;
   readonly #idsPerTask: boolean;

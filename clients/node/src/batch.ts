@@ -14,24 +14,37 @@ const STARTER_KEY = "drmq-outbox:"; // all users share the idempotency keys with
 // How long a cancellation waits for the jobs of a new batch to be sent.
 const SENDING_MS = 30_000;
 
+/** The state and the counts of a batch. Its callback gets this as the first argument. */
 export interface BatchSummary {
   /** The id of the batch. */
   batch: string;
+  /** The name of the queue of its jobs. */
   queue: string;
+  /** The consumer group of the workers. */
   group: string;
+  /** A batch is "running" until all of its jobs have ended. */
   state: "sending" | "running" | "succeeded" | "failed";
-  /** The counts are absent while the state is "sending". */
+  /** The number of jobs in the batch. All counts are absent while the state is "sending". */
   total: number;
+  /** The number of jobs that have not ended. */
   pending: number;
+  /** The number of jobs that have succeeded. */
   succeeded: number;
+  /** The number of jobs that have ended without success, including cancelled ones. */
   failed: number;
 }
 
-export type BatchResult<Result> = { job: string } & ({ ok: true; value: Result } | { ok: false; error: string });
+/** The outcome of one job of a batch. It has a `value` if `ok` is true, and otherwise an `error`. */
+export type BatchResult<Result> = {
+  /** The job's position, as PARTITION:OFFSET. */
+  job: string;
+} & ({ ok: true; value: Result } | { ok: false; error: string });
 
+/** The jobs that `Task.batch` has sent together. */
 export interface SentBatch<Result> {
   /** For a batch in the outbox, it is empty until one of the methods has seen the batch start. */
   readonly id: string;
+  /** Returns the current state and counts, without waiting. */
   status(): Promise<BatchSummary>;
   /** Waits until all jobs have ended, whether or not they have succeeded. */
   wait(options?: WaitOptions): Promise<BatchSummary>;

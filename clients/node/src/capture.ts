@@ -11,15 +11,19 @@ import { type Message as Delivery, type Outcome, type Progress, RunningJob } fro
 import type { Performer } from "./local.js";
 import { encode, rejectOptions } from "./values.js";
 
+/** A job that a capture has recorded. */
 export interface CapturedJob {
+  /** The call or the option that caused the job. */
   how: "send" | "chain" | "batch" | "then" | "onFailure" | "onDead" | "schedule" | "outbox";
+  /** The name of the job's queue. */
   queue: string;
-  /** A job of a plain queue has only `data`. */
+  /** The name of the job's task. A job of a plain queue has none. */
   task?: string;
-  /** As the task would get them. */
+  /** The arguments, as the task would get them. */
   args: unknown[];
+  /** The job's value, decoded from JSON. */
   data: unknown;
-  /** With the names of the HTTP API. */
+  /** The job's options, with the names of the HTTP API. */
   options: Record<string, unknown>;
 }
 
@@ -37,14 +41,17 @@ class CapturingJob extends RunningJob {
   }
 }
 
+/** Records jobs for a unit test, without a server. `startCapture` returns one. */
 class Capture {
   /** What would have been sent. A task that throws chains nothing. */
   readonly jobs: CapturedJob[] = [];
+  /** The reports of `Job.progress`. */
   readonly progress: Progress[] = [];
   /** The last error of each job that has failed in `run`. */
   readonly errors: unknown[] = [];
-  /** Of the tasks that are called. */
+  /** Set it to choose the `Job.attempt` of the tasks that the test calls. */
   attempt = 1;
+  /** Set it to choose the `Job.snoozes` of the tasks that the test calls. */
   snoozes = 0;
   readonly #outer = { connection: capturing.connection, run: capturing.run, recordRows: capturing.recordRows };
   #backlog = new Backlog();
@@ -58,6 +65,7 @@ class Capture {
     capturing.recordRows = (queue, rows) => this.#record("outbox", queue, rows);
   }
 
+  /** Ends the capture, so that jobs are sent again. */
   close(): void {
     Object.assign(capturing, this.#outer);
   }

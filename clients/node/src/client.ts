@@ -26,6 +26,7 @@ export const capturing: { connection?: ReturnType<typeof connect>; codecs: Map<s
 export const capturedApps = new Map<string | undefined, Performer | undefined>();
 type Runner = (client: Client, queue: string, data: unknown, call: (job: RunningJob) => Promise<unknown>) => Promise<unknown>;
 
+/** How a Queue or an App connects to DRMQ. */
 export interface QueueOptions {
   /** One gateway, or a list of them. The default is DRMQ_URL, or else http://127.0.0.1:8080. */
   url?: string | readonly string[];
@@ -41,6 +42,7 @@ export interface QueueOptions {
   timeout?: Duration;
 }
 
+/** The options for sending one job. */
 export interface SendOptions {
   /** If a job with this id was sent before, that one is returned instead. */
   id?: string;
@@ -50,7 +52,9 @@ export interface SendOptions {
   replace?: boolean;
   /** With `replace`, the job is due at most this long after the first send that it has replaced. */
   maxWait?: Duration;
+  /** The job's key, such as a customer. A queue can order or limit its jobs by key. */
   key?: string;
+  /** How long the job waits before it is due. */
   delay?: Duration;
   /** When the job is due, in place of a delay. */
   startAt?: Date;
@@ -64,13 +68,19 @@ export interface SendOptions {
   headers?: Headers;
 }
 
+/** A job with its options, for `Queue.sendMany`. */
 export interface NewJob<Data> extends SendOptions {
+  /** The job's value, which is sent as JSON. */
   data: Data;
 }
 
+/** The times of a recurring job, and the options of each occurrence. */
 export interface ScheduleOptions extends Pick<SendOptions, "key" | "priority" | "keepResult" | "headers"> {
+  /** A cron expression, such as "0 3 * * *". */
   cron?: string;
+  /** The time zone of `cron`, such as "Europe/Berlin". */
   zone?: string;
+  /** A fixed interval between jobs, in place of `cron`. */
   every?: Duration;
   /** Skips an occurrence while the previous job is unfinished. If it is omitted, the present setting stays. */
   noOverlap?: boolean;

@@ -2,6 +2,7 @@
 // Writes the arguments and results of tasks as JSON. A value that JSON lacks becomes {"$type": NAME, "value": JSON}.
 import { isDate } from "./values.js";
 
+/** A class whose instances have the type T. */
 export type Class<T> = abstract new (...args: never[]) => T;
 
 const same = (value: unknown) => value;

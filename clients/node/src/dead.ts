@@ -16,19 +16,29 @@ export type Template = NewMessage & { topic: string };
 export type Letter = Pick<Message, "partition" | "offset" | "value" | "headers"> &
   { id?: string | null; error?: string | null; stderr?: string | null; attempts: number; origin: { partition: number; offset: number } };
 /** A task that takes a DeadJob. */
-export type DeadCallback = { readonly name: string; send: (dead: DeadJob<never>) => unknown };
+export type DeadCallback = {
+  /** The name of the task. */
+  readonly name: string;
+  /** Sends a job of the task. */
+  send: (dead: DeadJob<never>) => unknown;
+};
 type Stored = { job: string; queue: string; id: string; own_id: string | null; error: string; attempts: number };
 
 /** The argument of an onDead callback. The ids are those of `Job`. */
 export class DeadJob<Args extends unknown[] = unknown[]> {
+  /** The name of the task that has failed. */
   readonly task: string = "";
-  /** As the task got them. If they cannot be decoded, they are the JSON that was sent. */
+  /** The arguments, as the task got them. If they cannot be decoded, they are the JSON that was sent. */
   readonly args = [] as unknown[] as Args;
-  /** That of the last attempt. */
+  /** The error of the last attempt that failed. */
   readonly error: string = "";
+  /** The number of attempts that the job has used. */
   readonly attempts: number = 1;
+  /** The name of the job's queue. */
   readonly queue: string = "tasks";
+  /** The job's position, as PARTITION:OFFSET. */
   readonly id: string = "0:0";
+  /** The id that the job was sent with, if it has one. */
   readonly ownId?: string;
 
   constructor(fields: Partial<DeadJob<Args>>) {

@@ -3,14 +3,22 @@ import { DELAY_MS_MAX, type Duration, milliseconds } from "./values.js";
 
 /** The base of this package's errors. */
 export class DrmqError extends Error {
+  /** The name of the error's class. */
   override name = this.constructor.name;
 }
 
-/** A request failed. `status` is 0 if there was no response, and `problem` is the gateway's error object. */
+/** A request to the gateway failed. */
 export class GatewayError extends DrmqError {
+  /** Whether the same request may succeed later. */
   readonly retriable: boolean;
 
-  constructor(message: string, readonly status = 0, readonly problem: Record<string, unknown> = {}) {
+  constructor(
+    message: string,
+    /** The HTTP status, or 0 if there was no response. */
+    readonly status = 0,
+    /** The gateway's error object, which is empty if it sent none. */
+    readonly problem: Record<string, unknown> = {},
+  ) {
     super(message);
     this.retriable = [0, 408, 429].includes(status) || (status >= 500 && status !== 501);
   }

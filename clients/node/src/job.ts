@@ -22,16 +22,29 @@ const JITTER = [0.9, 0.95, 1, 1.05, 1.1];
 export const CLIENT = Symbol("client");
 
 /** Any JSON is stored, and the dashboard shows these fields. */
-export type Progress = { done?: number; total?: number; message?: string; [other: string]: unknown };
+export type Progress = {
+  /** The amount of work that is finished. */
+  done?: number;
+  /** The amount of work in all. */
+  total?: number;
+  /** A short text about the current step. */
+  message?: string;
+  [other: string]: unknown;
+};
 
+/** A running job. The handler of a plain queue gets it as its argument, and a task from `currentJob`. */
 export interface Job<Data> {
   /** PARTITION:OFFSET, as in the tools. */
   readonly id: string;
   /** The id that it was sent with, as the tools show it. An older cluster does not report it. */
   readonly ownId?: string;
+  /** The name of the job's queue. */
   readonly queue: string;
+  /** The job's value, decoded from JSON. */
   readonly data: Data;
+  /** The job's key, such as a customer. A queue can order or limit its jobs by key. */
   readonly key: string | null;
+  /** The job's headers, as text. */
   readonly headers: Headers;
   /** Counts from 1, and rises only after a failure. */
   readonly attempt: number;
@@ -49,6 +62,7 @@ export interface Job<Data> {
   chain<Next>(queue: Queue<Next, unknown>, data: Next, options?: SendOptions): void;
 }
 
+/** The time limit of an attempt, and the delays between attempts. */
 export interface RetryOptions {
   /** A constant delay between attempts, or the first and the longest of delays that double. */
   backoff?: Duration | readonly [first: Duration, longest: Duration];

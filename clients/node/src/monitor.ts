@@ -13,12 +13,17 @@ export type QueueCounts = Record<"ready" | "delayed" | "running" | "retrying" | 
 export interface FailedJob<Data = unknown> {
   /** The job's PARTITION:OFFSET. */
   id: string;
+  /** The id that the job was sent with, if it has one. */
   ownId?: string;
+  /** The name of the job's task. A job of a plain queue has none. */
   task?: string;
   /** It is absent if the job is not JSON. */
   data?: Data;
+  /** The error of the last attempt that failed. */
   error?: string;
+  /** The number of attempts that the job has used. */
   attempts?: number;
+  /** When the job became a dead letter. */
   failedAt?: Date;
 }
 

@@ -20,6 +20,7 @@ export type { Connection };
 
 /** A Pool of the package pg. A forwarder keeps one of its clients. */
 export interface OutboxPool {
+  /** Takes a client from the pool. */
   connect(): Promise<Connection & { on(event: "notification" | "error", listener: (message: unknown) => void): unknown; release(destroy: boolean): void }>;
 }
 

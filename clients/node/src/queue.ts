@@ -9,20 +9,27 @@ import { traced } from "./trace.js";
 import { type Limits, type QueueLimits, limitsOf } from "./values.js";
 import type { WorkerOptions } from "./worker.js";
 
+/** A function that runs a job. If it throws, the attempt fails. */
 export type Handler<Data, Result> = (job: Job<Data>) => Result | Promise<Result>;
 
+/** The options of `Queue.work`. */
 export interface WorkOptions extends WorkerOptions, RetryOptions {
-  /** Applies to the whole group. */
+  /** A job becomes a dead letter after this many failures. It applies to the whole group. */
   attempts?: number;
 }
 
 /** A topic, and the consumer group of its workers. */
 export class Queue<Data = unknown, Result = unknown> {
+  /** The consumer group of the workers. */
   readonly group: string;
   readonly #client: Client;
   readonly #limits: Limits;
 
-  constructor(readonly name: string, { rate, concurrency, ...options }: QueueOptions & QueueLimits = {}) {
+  constructor(
+    /** The name of the queue's topic. */
+    readonly name: string,
+    { rate, concurrency, ...options }: QueueOptions & QueueLimits = {},
+  ) {
     this.#limits = limitsOf({ rate, concurrency });
     this.#client = new Client(options);
     this.group = this.#client.group;
@@ -33,11 +40,12 @@ export class Queue<Data = unknown, Result = unknown> {
     return this.#client;
   }
 
+  /** Stores a job, whose data is sent as JSON. */
   async send(data: Data, options: SendOptions = {}): Promise<SentJob<Result>> {
     return (await this.sendMany([{ ...options, data }]))[0];
   }
 
-  /** After an error, some of the jobs may be stored. */
+  /** Stores several jobs with few requests. After an error, some of them may be stored. */
   async sendMany(jobs: readonly NewJob<Data>[]): Promise<SentJob<Result>[]> {
     const sent = await traced(this.name, this.name, undefined, () => this.#client.send(this.name, jobs));
     return sent.map((one) => sentJob(this.#client, this.name, one));

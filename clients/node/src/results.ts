@@ -10,11 +10,15 @@ import { type Bytes, type Duration, asText, decodeResult, decodeText, encode, mi
 const LONG_POLLS_MAX = SOCKETS_MAX / 2;
 const OUTBOX_POLL_MS = 50;
 
+/** Limits the wait for a job or a batch. Ending the wait does not cancel any job. */
 export interface WaitOptions {
+  /** The wait throws ResultTimeout after this time. By default there is no limit. */
   timeout?: Duration;
+  /** Aborting it ends the wait. */
   signal?: AbortSignal;
 }
 
+/** The result of `SentJob.status`. */
 export interface JobStatus {
   /** A job that has ended without a stored result is "gone". "pending" means that the gateway knows no more. */
   state: "pending" | "ready" | "delayed" | "running" | "retrying" | "done" | "dead" | "cancelled" | "expired" | "gone";
@@ -32,23 +36,35 @@ export interface JobStatus {
 export interface JobInfo {
   /** The present position. */
   job: string;
+  /** The position at which the job was first stored. */
   firstJob: string;
+  /** The job's state, as in `JobStatus`. */
   state: JobStatus["state"];
+  /** The number of attempts that the job has used. */
   attempts: number;
   /** If false, `attempts` is 0, because the job has ended and the history lacks it. */
   attemptsKnown?: boolean;
+  /** The number of times that the job was sent again from the dead letters. */
   retries: number;
   /** The number of times that a handler has put it off, unless that is 0. */
   snoozes?: number;
+  /** The name of the job's task. A job of a plain queue has none. */
   task?: string;
+  /** The name of the worker that ran the last attempt. */
   worker?: string;
+  /** The error of the last attempt that failed. */
   error?: string;
+  /** When the job was sent. */
   sentAt?: Date;
+  /** When the job is or was due. */
   dueAt?: Date;
+  /** When the last attempt started. */
   startedAt?: Date;
+  /** When the last attempt ended. */
   endedAt?: Date;
 }
 
+/** A job as its sender sees it. The methods `send` and `job` return one. */
 export interface SentJob<Result> {
   /** PARTITION:OFFSET, or id:ID if `job` was given an id. */
   readonly id: string;

@@ -23,10 +23,17 @@ type Owner = { client: Client; outbox?: OutboxPool; codec: Codec; hooks: ((heade
   call: (name: string, args: unknown[], data: () => object, isKept: boolean) => Promise<unknown> };
 /** The argument of a task that can be called with exactly one. */
 type Item<Args extends unknown[]> = [Args[0]] extends Args ? Args[0] : never;
+/** The arguments of a task after the first. */
 type Rest<Args extends unknown[]> = Args extends [unknown, ...infer Others] ? Others : never;
 /** A task that takes the summary of a batch. */
-export type Callback = { readonly name: string; send: (summary: BatchSummary) => unknown };
+export type Callback = {
+  /** The name of the task. */
+  readonly name: string;
+  /** Sends a job of the task. */
+  send: (summary: BatchSummary) => unknown;
+};
 
+/** The options of `Task.options`. */
 export interface TaskSendOptions extends SendOptions {
   /** The task's own queue, or one of the App's `queues`. */
   queue?: string;
@@ -34,6 +41,7 @@ export interface TaskSendOptions extends SendOptions {
   connection?: Connection | Transaction;
 }
 
+/** The options of `Task.batch` and `Task.chainBatch`. */
 export interface BatchOptions {
   /** Runs once, if all jobs have succeeded. */
   then?: Callback;
@@ -43,13 +51,22 @@ export interface BatchOptions {
   keep?: Duration;
 }
 
+/** A function that workers can run. `App.task` and `App.declare` return one. */
 export class Task<Args extends unknown[], Result> {
   readonly #owner: Owner;
   readonly #options: TaskSendOptions;
   readonly #bound: unknown[];
 
   /** @internal */
-  constructor(owner: Owner, readonly name: string, readonly queue: string, options: TaskSendOptions, bound: unknown[] = []) {
+  constructor(
+    owner: Owner,
+    /** The name by which workers find the task. */
+    readonly name: string,
+    /** The name of the queue to which its jobs are sent. */
+    readonly queue: string,
+    options: TaskSendOptions,
+    bound: unknown[] = [],
+  ) {
     [this.#owner, this.#options, this.#bound] = [owner, options, bound];
   }
 
@@ -71,6 +88,7 @@ export class Task<Args extends unknown[], Result> {
     return (await this.#owner.call(this.name, [...args, ...this.#bound], () => this.#data(args), this.#options.keepResult !== undefined)) as Result;
   }
 
+  /** Stores a job that calls the task with these arguments. Use `options` for a delay, an id or a priority. */
   async send(...args: Args): Promise<SentJob<Result>> {
     return (await this.sendMany([args]))[0];
   }
@@ -157,6 +175,7 @@ export class Task<Args extends unknown[], Result> {
     });
   }
 
+  /** Removes a schedule of the task's queue, if it exists. */
   unschedule(name: string): Promise<void> {
     return this.#owner.client.unschedule(this.queue, name);
   }

@@ -45,6 +45,7 @@ function locate(program: string): string {
   return program;
 }
 
+/** A real node with a gateway, for tests. `startNode` returns one. */
 class TemporaryNode {
   readonly #server = process.env.DRMQ_TEST_SERVER;
   #turn?: Server;
@@ -62,6 +63,7 @@ class TemporaryNode {
     process.on("exit", this.#remove);
   }
 
+  /** Returns a queue on this node. */
   queue<Data = unknown, Result = unknown>(name: string): Queue<Data, Result> {
     return new Queue(name, { url: this.url, token: "" });
   }

@@ -5,6 +5,7 @@
 // are read from there, so that this package imports nothing, and does no work unless tracing has been set up.
 import { Snooze } from "./errors.js";
 
+/** The headers of a job, by name. */
 export type Headers = Record<string, string>;
 
 type Span = { recordException(error: unknown): void; setStatus(status: { code: number; message: string }): void; end(): void };

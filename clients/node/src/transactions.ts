@@ -4,9 +4,11 @@ import type { EventEmitter } from "node:events";
 
 /** A client of the package pg. */
 export interface Connection {
+  /** Runs an SQL statement with these parameters. */
   query(text: string, values?: unknown[]): Promise<{ rows: Record<string, unknown>[] }>;
 }
 
+/** Any object that has methods with these names. */
 type Methods<Name extends string> = Record<Name, (...args: never[]) => unknown>;
 
 /** A transaction of Prisma, Drizzle, Kysely, Sequelize or postgres.js, in that order. */

@@ -27,8 +27,9 @@ export function milliseconds(name: string, value: Duration, low = 0, high = Numb
 
 /** These limit a queue's jobs on all workers together. A worker stores them in the cluster, where they stay until it passes other values, or 0 for no limit. */
 export interface QueueLimits {
-  /** Such as "10/s". */
+  /** The most jobs that start in a period, such as "10/s" or "100/5min". */
   rate?: string | 0;
+  /** The most jobs that run at once. */
   concurrency?: number;
 }
 

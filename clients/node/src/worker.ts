@@ -60,8 +60,9 @@ export interface Runner {
   attemptsOf?(job: HeldJob): number;
 }
 
+/** The options of a worker that runs in this process. */
 export interface WorkerOptions {
-  /** The default is 1. */
+  /** The number of jobs that run at once. The default is 1. */
   concurrency?: number;
   /** How long the jobs of a worker that has died stay leased. The default is 30 s. */
   lease?: Duration;

@@ -67,11 +67,22 @@ def run_starter(queue: Queue, served: Container[str], key: str, text: str) -> st
 
 
 class Batch(Generic[R_co]):
-    """`state` is sending, running, succeeded or failed. `refresh` and `wait` update it and the counts."""
+    """The jobs that `Task.batch` has sent together. `refresh` and `wait` update the state and the counts.
+
+    Attributes:
+        id: The id of the batch.
+        queue: The `Queue` of its jobs.
+        state: One of sending, running, succeeded and failed.
+        total: The number of jobs in the batch.
+        pending: The number of jobs that have not ended.
+        succeeded: The number of jobs that have succeeded.
+        failed: The number of jobs that have ended without success, including cancelled ones.
+    """
 
     total = pending = succeeded = failed = 0
 
     def __init__(self, queue: Queue, summary: dict[str, Any], unpack: Callable[[Any], Any]) -> None:
+        """:meta private:"""
         self.queue, self._unpack = queue, unpack
         self.id: str = summary["batch"]
         self._path = f"{queue._path}/batches/{quote(self.id, safe=':')}"
@@ -86,6 +97,7 @@ class Batch(Generic[R_co]):
             setattr(self, name, summary[name])
 
     def refresh(self) -> "Batch[R_co]":
+        """Reads the current state and counts, and returns this batch."""
         self._update(self.queue._request("GET", self._path))
         return self
 

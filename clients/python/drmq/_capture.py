@@ -27,9 +27,16 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class CapturedJob:
-    """`how` is send, chain, batch, then, on_failure, on_dead, schedule or outbox. `options` are those of the HTTP API.
+    """A job that a `Capture` has recorded.
 
-    `args` and `kwargs` are as the task would get them. A job of a plain queue has only `data`.
+    Attributes:
+        how: One of send, chain, batch, then, on_failure, on_dead, schedule and outbox.
+        queue: The name of the job's queue.
+        task: The name of the job's task. A job of a plain queue has none.
+        args: The positional arguments, as the task gets them.
+        kwargs: The keyword arguments, as the task gets them.
+        data: The job's value, decoded from JSON.
+        options: The job's options, with the names of the HTTP API.
     """
 
     how: str
@@ -53,10 +60,18 @@ class EndedBatch(Batch[T]):
 
 
 class Capture:
-    """In its `with` block nothing is sent, and calling a task runs it as a job, with its values passed through JSON.
+    """Records jobs for a unit test, without a server.
 
-    `jobs` lists what would have been sent, and `progress` the reports. A task that raises chains nothing.
-    `run` runs the recorded jobs, and `errors` then has the last error of each one that has failed.
+    In its `with` block nothing is sent, and calling a task runs it as a job, with its values passed through JSON.
+
+    Attributes:
+        jobs: The jobs that would have been sent. A task that raises chains nothing.
+        progress: The reports of `Job.progress`.
+        errors: The last error of each job that has failed in `run`.
+        attempt: Set it to choose the `Job.attempt` of the tasks that the test calls.
+        snoozes: Set it to choose the `Job.snoozes` of the tasks that the test calls.
+        url: :meta private:
+        tasks: :meta private:
     """
 
     url = "capture"
@@ -146,6 +161,7 @@ class Capture:
             self._backlog = Backlog()
 
     def record(self, how: str, queue: str, messages: Iterable[dict[str, Any]]) -> list[Entry]:
+        """:meta private:"""
         self._notice_clear()
         entries = []
         for message in messages:
@@ -178,7 +194,10 @@ class Capture:
         return len(jobs)
 
     def retry(self, method: str, path: str, body: str = "", **_: object) -> dict[str, Any]:
-        """Like `Gateway.retry`."""
+        """Like `Gateway.retry`.
+
+        :meta private:
+        """
         queue, _slash, route = path.partition("/topics/")[2].partition("?")[0].partition("/")
         queue, first, request = unquote(queue), len(self.jobs), json.loads(body or "null")
         if (method, route) == ("POST", "produce"):
@@ -200,6 +219,7 @@ class Capture:
         return {}
 
     def call(self, task: Task[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        """:meta private:"""
         batch = [args[0]] if args and isinstance(args[0], Batch) else []
         value = encode(task._data(args[len(batch):], kwargs, [None] * len(batch)))
         headers = {KEEP_HEADER: "1"} if task._options.get("keep_result") is not None else {}

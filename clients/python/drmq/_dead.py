@@ -20,9 +20,17 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class DeadJob:
-    """The argument of an on_dead callback. `error` is that of the last attempt, and the ids are those of `Job`.
+    """The argument of an on_dead callback. Arguments that cannot be decoded appear as the JSON that was sent.
 
-    `args` and `kwargs` are as the task got them. If they cannot be decoded, they are the JSON that was sent.
+    Attributes:
+        task: The name of the task that has failed.
+        args: The positional arguments, as the task gets them.
+        kwargs: The keyword arguments, as the task gets them.
+        error: The error of the last attempt that failed.
+        attempts: The number of attempts that the job has used.
+        queue: The name of the job's queue.
+        id: The job's position, as PARTITION:OFFSET.
+        own_id: The id that the job was sent with, if it has one.
     """
 
     task: str

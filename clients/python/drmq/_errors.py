@@ -9,7 +9,13 @@ class Error(Exception):
 
 
 class GatewayError(Error):
-    """A request failed. `status` is 0 if there was no response, and `problem` is the gateway's error object."""
+    """A request to the gateway failed.
+
+    Attributes:
+        status: The HTTP status, or 0 if there was no response.
+        problem: The gateway's error object, which is empty if it sent none.
+        retriable: Whether the same request may succeed later.
+    """
 
     def __init__(self, message: str, status: int = 0, problem: dict[str, Any] | None = None) -> None:
         super().__init__(message)
@@ -57,7 +63,11 @@ class PermanentFailure(Error):
 
 
 class Retry(Error):
-    """Raise it in a handler to choose the delay before the next attempt. It uses up an attempt, like other errors."""
+    """Raise it in a handler to choose the delay before the next attempt. It uses up an attempt, like other errors.
+
+    Attributes:
+        after_ms: The delay in milliseconds, or None for the usual back-off.
+    """
 
     def __init__(self, message: str = "The handler asked for a retry", *, after: Duration | None = None) -> None:
         super().__init__(message)
@@ -65,7 +75,11 @@ class Retry(Error):
 
 
 class Snooze(Error):
-    """Raise it in a handler to run the job again after this time. It is not a failure, and uses no attempt."""
+    """Raise it in a handler to run the job again after this time. It is not a failure, and uses no attempt.
+
+    Attributes:
+        after_ms: The delay in milliseconds.
+    """
 
     def __init__(self, after: Duration) -> None:
         super().__init__(after)

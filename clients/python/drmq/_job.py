@@ -46,6 +46,7 @@ NAME_MAX = 255  # of a task in the log and the history
 PLAIN_TASK = re.compile(r'\{"task":"([ !#-\[\]-~]{1,255})"')
 
 Backoff = Duration | tuple[Duration, Duration]
+"""A constant delay between attempts, or the first and the longest of delays that double."""
 
 serials = itertools.count(1)
 current: contextvars.ContextVar["Job | None"] = contextvars.ContextVar("drmq_job", default=None)
@@ -122,10 +123,16 @@ class UnknownTask(Error, LookupError):
 
 
 class Job:
-    """The argument of a handler. `id` is PARTITION:OFFSET, and `task` is None in a plain queue.
+    """A running job. The handler of a plain queue gets it as its argument, and a task from `current_job`.
 
-    `attempt` counts from 1. `delivery` also counts the times that a worker returned the job without running it.
-    `snoozes` is the number of times that a handler has put it off.
+    Attributes:
+        data: The job's value, decoded from JSON.
+        queue: The name of the job's queue.
+        id: The job's position, as PARTITION:OFFSET.
+        key: The job's key, such as a customer. A queue can order or limit its jobs by key.
+        attempt: The number of this attempt, from 1.
+        delivery: Like `attempt`, but it also counts the times that a worker returned the job without running it.
+        snoozes: The number of times that a handler has snoozed the job.
     """
 
     data: Any
@@ -144,6 +151,7 @@ class Job:
     _url_of: Callable[[str], str] | None = None  # returns the gateway of its queue
 
     def __init__(self, queue: str, message: dict[str, Any], serial: int = 0) -> None:
+        """:meta private:"""
         self.queue = queue
         self.id = f"{message['partition']}:{message['offset']}"
         self.key: str | None = message.get("key")
@@ -164,6 +172,7 @@ class Job:
 
     @functools.cached_property
     def task(self) -> str | None:
+        """The name of the job's task, or None in a plain queue."""
         with contextlib.suppress(ValueError, LookupError, TypeError, RecursionError):
             if self._is_task and isinstance(name := json.loads(self._message["value"])["task"], str):
                 return name

@@ -88,6 +88,8 @@ if hasattr(os, "register_at_fork"):
 
 
 class LeaseHolder:
+    """:meta private:"""
+
     _source: Source
     _board: Board
 

@@ -19,7 +19,15 @@ PAGE_MAX = 1000
 
 @dataclass(frozen=True)
 class QueueCounts:
-    """The number of jobs in each state. Until a queue has had a worker, its delayed jobs can count as ready."""
+    """The number of jobs in each state. Until a queue has had a worker, its delayed jobs can count as ready.
+
+    Attributes:
+        ready: Jobs that are due and wait for a worker.
+        delayed: Jobs that are not due yet, apart from those in `retrying`.
+        running: Jobs that a worker holds.
+        retrying: Jobs that have failed and wait for their next attempt.
+        dead: Dead letters that have been neither retried nor deleted.
+    """
 
     ready: int = 0
     delayed: int = 0
@@ -30,7 +38,17 @@ class QueueCounts:
 
 @dataclass(frozen=True)
 class FailedJob:
-    """A dead letter. `id` is the job's PARTITION:OFFSET, and `data` is None if the job is not JSON."""
+    """A dead letter, as `Queue.failed` returns it.
+
+    Attributes:
+        id: The job's position, as PARTITION:OFFSET.
+        own_id: The id that the job was sent with, if it has one.
+        task: The name of the job's task. A job of a plain queue has none.
+        data: The job's value, or None if it is not JSON.
+        error: The error of the last attempt that failed.
+        attempts: The number of attempts that the job has used.
+        failed_at: When the job became a dead letter.
+    """
 
     id: str
     own_id: str | None

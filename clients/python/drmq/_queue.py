@@ -51,7 +51,22 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class NewJob:
-    """A job with the options of `Queue.send`, for `Queue.send_many`."""
+    """A job with the options of `Queue.send`, for `Queue.send_many`.
+
+    Attributes:
+        data: The job's value, which is sent as JSON.
+        id: If a job with this id was sent before, that job is returned and no other is stored.
+        until_finished: The id counts only while its job is unfinished.
+        key: The job's key, such as a customer. A queue can order or limit its jobs by key.
+        delay: How long the job waits before it is due.
+        priority: From 0 to 3. Jobs with a higher priority run first.
+        keep_result: How long the handler's return value is stored, up to 30 days. By default it is not stored.
+        headers: Text for the handler and the hooks. Names must not start with "drmq-".
+        start_at: When the job is due, in place of a delay.
+        expires: No attempt starts after this time. A duration counts from when the job is due.
+        replace: This job takes the place of a waiting job with its id, or runs after a running one.
+        max_wait: With `replace`, the job is due at most this long after the first send that it has replaced.
+    """
 
     data: Any
     _: KW_ONLY
@@ -147,9 +162,15 @@ def value_of(reply: dict[str, Any], name: str) -> Any:
 
 @dataclass(frozen=True)
 class JobStatus:
-    """`state` is ready, delayed, running or retrying (pending if that is unknown), and then done, dead or cancelled.
+    """The result of `SentJob.status`.
 
-    A job that has ended without a stored result is gone, or expired. `error` is that of the last failed attempt.
+    Attributes:
+        state: An unfinished job is ready, delayed, running or retrying, or pending if that is unknown. It then becomes
+            done, dead, cancelled or expired. A job that has ended without a stored result is gone.
+        attempt: The number of the running attempt, or else of the next one.
+        progress: The latest report of `Job.progress` in the running attempt.
+        error: The error of the last attempt that failed.
+        snoozes: The number of times that a handler has snoozed the job.
     """
 
     state: str
@@ -161,9 +182,26 @@ class JobStatus:
 
 @dataclass(frozen=True)
 class JobInfo:
-    """What `drmqctl jobs show` reports. The worker, `started_at` and `ended_at` are those of the last attempt."""
+    """The result of `SentJob.info`, which has the facts that `drmqctl jobs show` reports.
 
-    job: str  # its present position
+    Attributes:
+        job: The job's present position, as PARTITION:OFFSET.
+        first_job: The position at which the job was first stored.
+        state: The job's state, as in `JobStatus`.
+        attempts: The number of attempts that the job has used.
+        retries: The number of times that the job was sent again from the dead letters.
+        task: The name of the job's task. A job of a plain queue has none.
+        worker: The name of the worker that ran the last attempt.
+        error: The error of the last attempt that failed.
+        sent_at: When the job was sent.
+        due_at: When the job is or was due.
+        started_at: When the last attempt started.
+        ended_at: When the last attempt ended.
+        snoozes: The number of times that a handler has snoozed the job.
+        attempts_known: If False, `attempts` is 0, because the job has ended and the history lacks it.
+    """
+
+    job: str
     first_job: str
     state: str
     attempts: int
@@ -176,7 +214,7 @@ class JobInfo:
     started_at: datetime | None
     ended_at: datetime | None
     snoozes: int = 0
-    attempts_known: bool = True  # if not, `attempts` is 0, because the job has ended and the history lacks it
+    attempts_known: bool = True
 
 
 def time_of(ms: int | None) -> datetime | None:
@@ -189,7 +227,13 @@ def is_position(id: str) -> bool:
 
 @dataclass(frozen=True)
 class SentJob:
-    """`id` is PARTITION:OFFSET, or id:ID from `Queue.job`. `duplicate` says that the queue already had the job."""
+    """A job as its sender sees it. `Queue.send` and `Queue.job` return one.
+
+    Attributes:
+        queue: The job's `Queue`.
+        id: PARTITION:OFFSET, or id:ID if the job is known by the id that it was sent with.
+        duplicate: Whether the queue already had the job.
+    """
 
     queue: "Queue"
     id: str
@@ -224,6 +268,7 @@ class SentJob:
         return self.queue._cancel([self._position(self.queue._seconds)]) > 0
 
     async def cancel_async(self) -> bool:
+        """Like `cancel`, for a coroutine."""
         return await _threads.call_async(self.cancel)
 
     def info(self) -> JobInfo:
@@ -337,6 +382,16 @@ class Queue:
 
     `rate`, such as "10/s", and `concurrency` limit the queue's jobs on all workers together. A worker stores them in
     the cluster, where they stay until it passes other values, or 0 for no limit.
+
+    Args:
+        url: One gateway, or a list of them. The default is DRMQ_URL, or else http://127.0.0.1:8080.
+        token: The token with which to log in. The default is DRMQ_TOKEN.
+        token_file: A file with the token, which is read again when it changes. The default is DRMQ_TOKEN_FILE.
+        ca: A file of the CAs to trust for HTTPS. The default is DRMQ_CA.
+
+    Attributes:
+        name: The name of the queue's topic.
+        group: The consumer group of the workers. The default is "workers".
     """
 
     def __init__(
@@ -381,6 +436,8 @@ class Queue:
         With `replace`, this job takes the place of that one if it waits, and runs after it if it is running.
         The job is then due at most `max_wait` after the first send that it has replaced.
         No attempt starts after `expires`, which is a time, or a duration that counts from when the job is due.
+
+        `NewJob` describes each option.
         """
         job = NewJob(
             data, id=id, key=key, delay=delay, priority=priority, keep_result=keep_result, headers=headers,
@@ -389,13 +446,17 @@ class Queue:
         return self.send_many([job])[0]
 
     async def send_async(self, data: Any, **options: Any) -> SentJob:
+        """Like `send`, for a coroutine."""
         return await self._in_thread(lambda: self.send(data, **options))
 
     async def _in_thread(self, function: Callable[[], T]) -> T:
         return await _threads.in_thread(function, self._own_gateway.url)
 
     def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
-        """Each item is a job's data, or a NewJob. After an error, some of them may be stored."""
+        """Stores several jobs with few requests.
+
+        Each item is a job's data, or a NewJob. After an error, some of them may be stored.
+        """
         if isinstance(jobs, str | bytes | dict):
             raise TypeError("send_many takes a list of jobs; use send for a single one")
         return self._send(self.name, [job if isinstance(job, NewJob) else NewJob(job) for job in jobs])
@@ -496,7 +557,19 @@ class Queue:
         delays: Mapping[type[BaseException], Duration] | None = None, timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
     ) -> Worker:
-        """Returns a worker that has not started. `attempts` applies to the whole group."""
+        """Returns a worker that has not started.
+
+        Args:
+            handler: A plain or an async function that takes a `Job`.
+            concurrency: The number of jobs that run at once.
+            lease: If this worker dies, its jobs run again after this time.
+            attempts: A job becomes a dead letter after this many failures. It applies to the whole group.
+            prefetch: The most jobs to fetch ahead while jobs are short.
+            backoff: A constant delay between attempts, or the first and the longest of delays that double.
+            delays: Other delays for some classes of exceptions.
+            timeout: An attempt fails after this time.
+            stop_timeout: How long a stopping worker waits for running jobs. None means no limit.
+        """
         self._serve()
         return Worker(
             lambda: Source(self._gateway, self.group, {self.name: attempts}, {self.name: self._limits}), handler,

@@ -22,6 +22,7 @@ from ._values import Duration
 STALL_SECONDS = 1800.0  # how long a handler without a time limit may hold the GIL
 
 Handler = Callable[[Job], object]
+"""A plain or an async function that runs a job. If it raises an exception, the attempt fails."""
 
 
 class Worker(LeaseHolder):
@@ -31,6 +32,7 @@ class Worker(LeaseHolder):
         self, source: Callable[[], Source], handler: Handler, policy: Policy, concurrency: int, lease: Duration,
         prefetch: int, stop_timeout: Duration | None,
     ) -> None:
+        """:meta private:"""
         if not callable(handler):
             raise TypeError("The handler must be a function")
         super().__init__(concurrency, lease, prefetch, stop_timeout)

@@ -55,7 +55,12 @@ def _locate(program: str) -> str:
 
 
 class TemporaryNode:
-    """`url` is the gateway's address, and `brokers` the node's, for the tools. `options` are passed to drmqd."""
+    """A real node with a gateway and no data, for a test's `with` block. `options` are passed to drmqd.
+
+    Attributes:
+        url: The gateway's address.
+        brokers: The node's address, for the tools.
+    """
 
     def __init__(self, *options: str) -> None:
         self._options = options
@@ -77,6 +82,7 @@ class TemporaryNode:
             raise
 
     def queue(self, name: str) -> Queue:
+        """Returns a queue on this node."""
         queue = Queue(name, url=self.url, token="")
         queue._is_exempt = True
         return queue
