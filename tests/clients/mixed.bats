@@ -149,6 +149,14 @@ END
         [ "$(node greet.mjs)" = 'Hello, Ada' ]
 }
 
+@test "the example in the README of the wheel runs" {
+        mkdir "$BATS_TEST_TMPDIR/readme" && cd "$BATS_TEST_TMPDIR/readme"
+        block python 1 "$app"/site/drmq-*.dist-info/METADATA >tasks.py
+        block python 2 "$app"/site/drmq-*.dist-info/METADATA >greet.py
+        spawn "$app/site/bin/drmq-tasks" tasks --processes 1
+        [ "$("$python" greet.py)" = 'Hello, Ada' ]
+}
+
 @test "both packages have the version of DRMQ" {
         version=$(sed -n 's/^VERSION := //p' "$root/Makefile")
         ls "$built/drmq-$version.tgz" "$built/drmq-$version-py3-none-any.whl"

@@ -24,6 +24,10 @@ const QUESTIONS = {
   "adding users": "docs/security.html#add-a-user",
   "docker compose": "docs/containers.html#compose",
   "gossip_fanout": "man/drmq.conf.5.html#cluster.gossip_fanout",
+  "send_many_async": "docs/reference/python.html#Task.send_many_async",
+  "JobInfo": "docs/reference/(python|node).html#JobInfo$",
+  "App.registerType": "docs/reference/node.html#App.registerType",
+  "--max-memory": "docs/reference/drmq-tasks.html#drmq-tasks--max-memory",
   "drmq_producer_flush": "man/drmq_producer.3",
 };
 

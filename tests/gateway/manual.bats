@@ -36,6 +36,45 @@ small_tree() {
         grep -qF '<b>First part</b><a href="../docs/guide.html">A guide</a>' build/manual/man/drmq.7.html
 }
 
+@test "the reference reports each kind of public name that has no description" {
+        small_tree
+        mkdir -p build clients/python clients/node/src
+        ln -s "$root/build/typescript" build/
+        cp -r "$root/clients/python/drmq" clients/python
+        cp "$root"/clients/node/*.json clients/node
+        cat >clients/python/drmq/planted.py <<'END'
+"""A module."""
+def function(): ...
+class Class:
+    """A class.
+
+    Attributes:
+        described: A field.
+    """
+    described: int
+    field: int
+    def __init__(self): self._private, self.attribute = 1, 2
+    async def method(self): ...
+    def hidden(self): ":meta private:"
+END
+        sed -i 's/, help="log each finished job[^"]*"//' clients/python/drmq/_command.py
+        sed 's/ *log each finished job.*//' "$root/clients/node/src/command.ts" >clients/node/src/command.ts
+        echo 'export { Class } from "./testing.js";' >clients/node/src/index.ts
+        cat >clients/node/src/testing.ts <<'END'
+type Options = { field: number };
+/** A class. */
+export class Class {
+  method(options: Options) {}
+  private secret = 1;
+  /** @internal */
+  hidden = 1;
+}
+END
+        run -0 make/reference.py python node commands
+        diff <(echo "$output") <(printf '%s has no description\n' 'python: '{function,Class.{field,attribute,method}} \
+                'node: '{Class.method,Options{,.field}} 'commands: drmq-tasks'{,-node}' --log-jobs')
+}
+
 @test "a broken link, anchor or mention, or an image from the network, fails the build" {
         small_tree
         while IFS='|' read -r text error; do
