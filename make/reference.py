@@ -65,7 +65,7 @@ def signature(name: str, node: ast.stmt) -> str:
     if not isinstance(node, FUNCTIONS):
         text = ast.unparse(node)
         if "self." not in text:
-            return text
+            return f"{name} = {ast.unparse(node.value)}" if isinstance(node, ast.Assign) else text
         return f"{name}: {ast.unparse(node.annotation)}" if isinstance(node, ast.AnnAssign) else ""
     result = ast.unparse(node.returns).strip("'") if node.returns else "Any"
     if any(ast.unparse(decorator).endswith("property") for decorator in node.decorator_list):
