@@ -25,7 +25,7 @@ int step_from_follow_ups(struct step_check *k, const json_t *item, char **ret_te
 int step_from_batch(struct step_check *k, const json_t *batch, char **ret_text);
 int step_make_id(char id[static STEP_ID_SIZE]);
 
-/* ---- Work (run.c). These block. ---- */
+/* ---- Work (round.c). These block. ---- */
 
 struct step {
         struct drmq_receipt receipt;
@@ -36,7 +36,7 @@ struct step {
         char *topics, *value; /* terminated; the topics also begin with a space */
         size_t size;
 
-        /* These belong to run.c. */
+        /* These belong to round.c. */
         json_t *json;
         struct memo memo;
         struct sending {

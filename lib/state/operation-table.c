@@ -6,7 +6,7 @@
 #include "base/text/job-result.h"
 #include "state/cluster/outbox-reports.h"
 #include "state/groups/leases/attempts.h"
-#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/retry-order.h"
 #include "state/groups/dispatch/group-keys.h"
 #include "state/groups/leases/group-receive.h"
 #include "state/groups/jobs/job-id-texts.h"
@@ -307,7 +307,7 @@ static const struct operation_type group_rows[] = {
                 .text = "group {group_id}: prefers the keys with the fewest running messages", .has_result = true },
         [GROUP_OP_DECIDE] = { FEATURE_LEVEL_DECIDERS, group_apply_decide, { ULEB(group_id) },
                 .text = "group {group_id}: decides results" },
-        [GROUP_OP_FAIR] = { FEATURE_LEVEL_FAIRNESS, fairness_apply,
+        [GROUP_OP_FAIR] = { FEATURE_LEVEL_RETRY_ORDER, retry_order_apply,
                 .text = "alternate retries with new messages", .has_result = true },
         [GROUP_OP_CONFIRMS] = { FEATURE_LEVEL_ATTEMPTS, group_apply_confirms,
                 { NAME(group), ULEB(partition_id), LE64(member), ULEB(tries) },

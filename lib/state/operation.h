@@ -122,7 +122,8 @@ operation_apply_fn steps_apply_claim, steps_apply_finish, steps_apply_sent, step
         steps_apply_member, steps_apply_mark, stall_apply;
 operation_apply_fn group_apply_receive, group_apply_return;
 operation_apply_fn slots_apply_request, group_slots_apply, group_apply_bind;
-operation_apply_fn fairness_apply, group_apply_confirms, group_apply_begin, group_apply_no_breaker;
+operation_apply_fn retry_order_apply, group_apply_confirms, group_apply_begin,
+        group_apply_no_breaker;
 operation_apply_fn job_records_apply, job_link_apply, job_kept_apply, job_rules_apply;
 operation_apply_fn transaction_apply_slot, transaction_apply_status, transaction_apply_add,
         transaction_apply_forget, transaction_apply_open, transaction_apply_offset,

@@ -5,7 +5,7 @@
 #include "state/cluster/balancing.h"
 #include "state/cluster/outbox-reports.h"
 #include "state/groups/leases/attempts.h"
-#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/retry-order.h"
 #include "state/groups/dispatch/group-keys.h"
 #include "state/groups/jobs/job-progress.h"
 #include "state/groups/positions/last-use.h"
@@ -77,7 +77,7 @@ static const struct section sections[] = {
         { 52, access_keys_are_used, access_keys_encode, access_keys_decode },
         { 53, group_slots_are_used, group_slots_encode, group_slots_decode },
         { 57, job_progress_is_used, job_progress_encode, job_progress_decode },
-        { 61, fairness_is_used, fairness_encode, fairness_decode },
+        { 61, retry_order_is_used, retry_order_encode, retry_order_decode },
         { 62, splits_are_used, splits_encode, splits_decode },
         { 63, moved_is_used, moved_encode, moved_decode },
         { 64, ties_are_used, ties_encode, ties_decode },

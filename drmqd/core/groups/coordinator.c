@@ -21,7 +21,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "state/groups/leases/attempts.h"
-#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/retry-order.h"
 #include "state/groups/timer-clock.h"
 
 /* An entry is proposed before it grows past this. */
@@ -923,19 +923,19 @@ static void on_fair(struct group_ask *ask, _unused_ int error, _unused_ const ui
         CONTAINER_OF(ask, struct coordinator, fair_ask)->is_becoming_fair = false;
 }
 
-/* A shard needs the rules of state/groups/dispatch/fairness.h once it has a failure, or many delayed messages. */
+/* A shard needs the rules of state/groups/dispatch/retry-order.h once it has a failure, or many delayed messages. */
 static void coordinator_become_fair(struct coordinator *c) {
         const struct groups *gs = &c->shard->state->groups;
 
         if (gs->is_fair || c->is_becoming_fair || c->shard->is_stopping ||
             (gs->n_failed == 0 && groups_n_delayed(gs) < MANY_DELAYED) ||
             c->broker->stage != BROKER_SERVING ||
-            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_FAIRNESS)
+            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_RETRY_ORDER)
                 return;
         c->is_becoming_fair = true;
         c->fair_ask = (struct group_ask){ .first = c->n_ops, .on_done = on_fair };
         list_append(&c->asks, &c->fair_ask.link);
-        fairness_write(coordinator_write(c));
+        retry_order_write(coordinator_write(c));
 }
 
 void coordinator_on_applied(struct coordinator *c) {

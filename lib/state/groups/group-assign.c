@@ -5,14 +5,14 @@
 
 #include "base/bug.h"
 #include "state/groups/leases/attempts.h"
-#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/retry-order.h"
 #include "state/groups/dispatch/group-keys.h"
 #include "state/groups/jobs/jobs-moved.h"
 #include "state/state.h"
 #include "state/groups/jobs/replacements.h"
 
 /* Limits for one entry, which keep applying it quick: pairs of a delayed batch and a group, and the due runs of each
- * touched group. The lower numbers apply to a fair shard, whose ticks do the rest (I4 of fairness.h). */
+ * touched group. The lower numbers apply after GROUP_OP_FAIR, when ticks do the rest (I4 of retry-order.h). */
 #define RELEASES_MAX (UINT64_C(1) << 17)
 #define FAIR_RELEASES_MAX UINT64_C(2048)
 #define FAIR_RUNS_MAX UINT64_C(64)
@@ -142,7 +142,7 @@ static bool pick_by_offset(
         return g->next_offset < end && pick_run(g->next_offset, end - 1, room, ret);
 }
 
-/* Decides between a retry and the other messages of its level, which are in @pick if there are any (fairness.h). */
+/* Decides between a retry and the other messages of its level, which are in @pick if there are any (retry-order.h). */
 static void pick_fairly(
         struct group *g, struct waiting *retry, bool has_others, uint64_t room, struct pick *pick) {
         const uint32_t lead = g->retry_lead[retry->level];
@@ -181,7 +181,7 @@ static bool group_pick(struct group *g, struct offsets *pending, uint64_t room, 
         return false;
 }
 
-/* Like group_pick(), but leaves blocked retries to their keys (I2 of fairness.h). */
+/* Like group_pick(), but leaves blocked retries to their keys (I2 of retry-order.h). */
 static bool
 group_pick_leasable(struct group *g, struct offsets *pending, uint64_t room, struct pick *ret) {
         while (group_pick(g, pending, room, ret)) {
@@ -193,7 +193,7 @@ group_pick_leasable(struct group *g, struct offsets *pending, uint64_t room, str
         return false;
 }
 
-/* I3 of fairness.h */
+/* I3 of retry-order.h */
 static void group_count_turn(struct group *g, const struct pick *pick) {
         uint32_t *lead = g->retry_lead + priority_of(g->partition, pick->last);
 

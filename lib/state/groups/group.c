@@ -779,7 +779,7 @@ static void fate_of(const struct group *g,
                 if (ret->n_failures >= g->settings.tries && !g->queue.is_exact) /* I4 of queues.h */
                         ret->state = WAITING_DYING;
                 else if (g->groups->is_fair && (q->outcome == OUTCOME_LAPSE || l->n_failures > 0))
-                        ret->due_ms = MAX(time_ms, INT64_C(1)); /* I1 and I2 of fairness.h */
+                        ret->due_ms = MAX(time_ms, INT64_C(1)); /* I1 and I2 of retry-order.h */
                 break;
         case OUTCOME_REJECT:
                 ret->n_failures++;
@@ -847,7 +847,7 @@ int lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held,
 
                 fate_of(g, l, q, time_ms, &w);
                 w.n_held = n_held;
-                g->groups->is_fair |= w.is_snoozed; /* it must return as a retry (fairness.h) */
+                g->groups->is_fair |= w.is_snoozed; /* it must return as a retry (retry-order.h) */
                 r = note_attempt(l, &w);
                 if (r >= 0)
                         r = lease_cut(l, q->first, q->last);

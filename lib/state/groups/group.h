@@ -32,7 +32,7 @@
  *  I3  Nothing is assigned where the group is paused, and everything else that can be is, after each
  *      entry.
  *  I4  A lease or a waiting run has messages of one priority level (state/groups/dispatch/priorities.h). The highest level
- *      is leased first, and within it the lowest offset, except for retries (state/groups/dispatch/fairness.h).
+ *      is leased first, and within it the lowest offset, except for retries (state/groups/dispatch/retry-order.h).
  *
  * ENTRY_GROUP holds operations one after the other. Each begins with a group's name: that is a position
  * of single mode (state/state.h). An empty one is followed by a kind, u8 (enum group_op), and
@@ -132,7 +132,7 @@ enum group_op {
         GROUP_OP_PROGRESS = 57, /* state/groups/jobs/job-progress.h */
         GROUP_OP_RECEIVE = 58,  /* these two: state/groups/leases/group-receive.h */
         GROUP_OP_RETURN = 59,
-        GROUP_OP_FAIR = 61,     /* state/groups/dispatch/fairness.h */
+        GROUP_OP_FAIR = 61,     /* state/groups/dispatch/retry-order.h */
         GROUP_OP_CONFIRMS = 62, /* these three: state/groups/leases/attempts.h */
         GROUP_OP_BEGIN = 63,
         GROUP_OP_NO_BREAKER = 64,
@@ -295,7 +295,7 @@ struct waiting {
         unsigned level;   /* I4; set by waiting_link() */
         bool is_declined; /* state/groups/leases/attempts.h */
         bool is_snoozed;  /* with is_declined: state/groups/leases/snoozes.h */
-        int64_t due_ms; /* WAITING_DELAYED, and retries (state/groups/dispatch/fairness.h); else 0 */
+        int64_t due_ms; /* WAITING_DELAYED, and retries (state/groups/dispatch/retry-order.h); else 0 */
 };
 
 /* Messages that retention removed before a group had finished them: n of the offsets from first to last. */
@@ -343,7 +343,7 @@ struct group {
         uint64_t n_retrying;                  /* those of them that are not due yet */
         uint64_t n_snoozed, n_snoozing;       /* the snoozed part of each of those two */
         struct map snoozes;                   /* state/groups/leases/snoozes.h */
-        uint32_t retry_lead[PRIORITY_LEVELS]; /* I3 of state/groups/dispatch/fairness.h */
+        uint32_t retry_lead[PRIORITY_LEVELS]; /* I3 of state/groups/dispatch/retry-order.h */
         uint64_t n_leased;
         struct map members;
         struct list turns;

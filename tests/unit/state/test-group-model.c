@@ -8,7 +8,7 @@
 
 #include "base/random.h"
 #include "state/groups/leases/attempts.h"
-#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/retry-order.h"
 #include "state/groups/dispatch/group-keys.h"
 #include "state/groups/jobs/job-states.h"
 #include "tests/lib/broker-fixture.h"
@@ -832,7 +832,7 @@ static struct group *the_group(const struct log *l) {
 
 static void log_init_fair(struct log *l) {
         log_init_with_priorities(l);
-        fairness_write(&l->body);
+        retry_order_write(&l->body);
         apply_body(l, ENTRY_GROUP);
 }
 
@@ -917,7 +917,7 @@ TEST(the_lowest_offset_wins_in_older_logs) {
         settle(&l, 6, OUTCOME_ACK, 0);
         for (uint64_t i = 0; i < 6; i++)
                 settle(&l, i, OUTCOME_ACK, 0);
-        ASSERT_FALSE(fairness_is_used(l.state));
+        ASSERT_FALSE(retry_order_is_used(l.state));
 }
 
 TEST(ready_retries_are_listed_by_offset) {

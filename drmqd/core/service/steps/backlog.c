@@ -113,12 +113,12 @@ static void note_waiter(struct step_runner *y, uint32_t queue, uint32_t waiter) 
         *slot = (struct step_waiter){ queue, waiter, io_now(y->broker->io) + FORGET_USEC };
 }
 
-size_t backlog_list_waiters(const struct run *x, uint32_t ret[static STEP_WAITERS_MAX]) {
+size_t backlog_list_waiters(const struct attempt *x, uint32_t ret[static STEP_WAITERS_MAX]) {
         const struct step_waiters *ws = x->runner->waiters;
         const usec_t now = ws ? io_now(x->runner->broker->io) : 0;
         size_t n = 1;
 
-        ret[0] = name_hash(run_queue(x));
+        ret[0] = name_hash(attempt_queue(x));
         for (size_t i = 0; ws && i < ELEMENTSOF(ws->all) && n < STEP_WAITERS_MAX; i++)
                 if (ws->all[i].queue == ret[0] && ws->all[i].until_usec > now)
                         ret[n++] = ws->all[i].waiter;
@@ -126,7 +126,7 @@ size_t backlog_list_waiters(const struct run *x, uint32_t ret[static STEP_WAITER
 }
 
 /* If the list is cut off, a cycle cannot be ruled out. */
-static bool is_cyclic(const struct run *x) {
+static bool is_cyclic(const struct attempt *x) {
         uint32_t waiters[STEP_WAITERS_MAX];
         const size_t n = backlog_list_waiters(x, waiters);
 
@@ -156,13 +156,13 @@ void backlog_leave(struct step *step) {
         step->weight = (struct step_weight){};
 }
 
-size_t backlog_enter(struct run *x) {
+size_t backlog_enter(struct attempt *x) {
         struct step_weight *w = &x->step->weight;
 
         if (x->text && !x->step->key.is_watch) {
                 backlog_leave(x->step);
                 *w = (struct step_weight){
-                        .backlog = backlog_get(x->runner, run_queue(x), run_group(x)),
+                        .backlog = backlog_get(x->runner, attempt_queue(x), attempt_group(x)),
                         .n_bytes = strlen(x->text),
                         .is_chain = json_object_get(x->json, "sends") &&
                                     !json_object_get(x->json, "callback"),
@@ -178,8 +178,8 @@ size_t backlog_enter(struct run *x) {
         return w->backlog ? w->backlog->n_steps : SIZE_MAX;
 }
 
-void backlog_on_part_sent(struct run *x, size_t n_bytes) {
-        struct step_backlog *k = backlog_find(x->runner, run_queue(x), "");
+void backlog_on_part_sent(struct attempt *x, size_t n_bytes) {
+        struct step_backlog *k = backlog_find(x->runner, attempt_queue(x), "");
 
         if (k)
                 k->part_bytes -= MIN(k->part_bytes, (uint64_t) n_bytes);

@@ -36,7 +36,7 @@ struct step_weight {
 /* A step's place among those that have failed for the same cause (lines.c). */
 struct line_place {
         struct map_node node;
-        uint64_t cause;  /* as in struct run; 0: none */
+        uint64_t cause;  /* as in struct attempt; 0: none */
         uint64_t number; /* 0: it is not in step_runner.lines */
 };
 
@@ -57,8 +57,8 @@ struct step {
         usec_t stalled_usec; /* since when it has made no progress; 0: it has */
         char *problem;       /* NULL unless it is stuck */
         int64_t time_ms;
-        struct run *run; /* while it is running */
-        bool is_held;    /* its last attempt lacked rights */
+        struct attempt *attempt; /* while it is running */
+        bool is_held;            /* its last attempt lacked rights */
         struct step_weight weight;
         struct line_place line;
 
@@ -68,7 +68,7 @@ struct step {
         size_t n_turns;
         uint64_t repeats; /* a bit for each unit that has a key twice */
 
-        /* Of a batch. */
+        /* These fields are used only if the step is a batch of jobs. */
         char *group, *id;
         uint64_t total;
         size_t n_passed; /* its parts are first all checked, and then all sent */
@@ -80,7 +80,7 @@ struct step {
 };
 
 /* An attempt at one queue or one batch of follow-ups. */
-struct run_unit {
+struct attempt_unit {
         size_t n_items, first_unsent; /* of its jobs; the latter among those without an id */
         unsigned n_pending;
         bool is_checked, is_admitted, is_started, has_failed, has_left;
@@ -90,14 +90,14 @@ struct run_unit {
 };
 
 /* One attempt at a step. */
-struct run {
+struct attempt {
         struct list link, ready;
         struct step_runner *runner;
         struct step *step;
         usec_t begun_usec;
         size_t n_bytes;
 
-        /* These belong to the job while it runs. */
+        /* Only the background I/O job may use these fields while it is running. */
         struct io_job job;
         struct log_read *read;
         char *terms, *text;
@@ -124,9 +124,9 @@ struct run {
         uint64_t cause;   /* a hash of all its lasting troubles */
         bool has_passing_trouble;
 
-        /* Where work.c goes on. */
+        /* The progress of work.c, which resumes here after each response. */
         size_t n_items;
-        struct run_unit *units, *unit; /* failures and new calls belong to the latter */
+        struct attempt_unit *units, *unit; /* failures and new calls belong to the latter */
         struct byte_writer neighbors;
         uint32_t neighbors_partition;
 };
@@ -134,8 +134,8 @@ struct run {
 /* A request to the leader of a partition. It is tried once. */
 struct step_call {
         struct list link;
-        struct run *run;
-        struct run_unit *unit; /* may be NULL */
+        struct attempt *attempt;
+        struct attempt_unit *unit; /* may be NULL */
         void (*on_done)(struct step_call *c);
         const json_t *job; /* with an id */
         char topic[TOPIC_NAME_MAX + 1];
@@ -161,9 +161,9 @@ struct step_runner {
         struct shard *shard;
         uint64_t term; /* 0: this node does not lead */
         struct map steps, due, turns, backlogs, lines;
-        uint64_t n_line_places;         /* ever taken */
-        struct list runs, ready, calls; /* runs and calls are ordered by age */
-        size_t n_runs, n_calls, n_jobs, n_bytes, n_stuck, n_turns;
+        uint64_t n_line_places;             /* ever taken */
+        struct list attempts, ready, calls; /* attempts and calls are ordered by age */
+        size_t n_attempts, n_calls, n_jobs, n_bytes, n_stuck, n_turns;
         size_t steps_max;
         struct io_timer timer;
         usec_t timer_usec, term_usec, survey_usec, review_usec, stall_usec, warned_usec;
@@ -190,26 +190,29 @@ struct step_runner {
 /* ---- runner.c ---- */
 
 /* Records why the attempt cannot finish the step. The most serious reason counts. */
-_printf_(3, 4) void run_fail(struct run *x, enum step_trouble trouble, const char *format, ...);
+_printf_(3, 4) void attempt_fail(struct attempt *x,
+                                 enum step_trouble trouble,
+                                 const char *format,
+                                 ...);
 /* Makes the runner look for work in the next turn of the loop. */
 void step_runner_kick(struct step_runner *y);
-/* Makes the runner call run_work() again. */
-void run_wake(struct run *x);
-/* Lets a step that is not running go on at once, and one that is running look at its units again. */
+/* Makes the runner call attempt_work() again. */
+void attempt_wake(struct attempt *x);
+/* Schedules the step at once. If an attempt is in progress, that attempt checks again which units it can send. */
 void step_wake(struct step_runner *y, struct step *step);
 /* The step must not be deferred already. */
 void step_defer(struct step_runner *y, struct step *step, usec_t due_usec);
 /* Takes @problem, which may be NULL. */
 void step_set_problem(struct step_runner *y, struct step *step, char *problem);
 /* Parses x->part_text into x->part, in a job. */
-void run_parse_part(struct run *x);
+void attempt_parse_part(struct attempt *x);
 /* I2. @result and @next may be NULL. */
-void run_finish(struct run *x, const char *result, uint64_t keep_ms, const json_t *next);
+void attempt_finish(struct attempt *x, const char *result, uint64_t keep_ms, const json_t *next);
 void step_mark_as_watch(struct step_runner *y, struct step *step);
 /* Returns a range of offsets in which no step of the partition will send anything again. */
-void steps_finished_range(const struct run *x, uint64_t *ret_first, uint64_t *ret_end);
-/* I6. Returns false, after run_fail(), if the step may not send or finish now. */
-bool run_may_write(struct run *x);
+void steps_finished_range(const struct attempt *x, uint64_t *ret_first, uint64_t *ret_end);
+/* I6. Returns false, after attempt_fail(), if the step may not send or finish now. */
+bool attempt_may_write(struct attempt *x);
 
 /* ---- order.c (I7) ---- */
 
@@ -219,9 +222,9 @@ void order_reserve(struct step_runner *y, struct step *step);
 /* Takes the turns of the jobs in @sends, which may be NULL. Only the first call counts. Return: 0; -ENOMEM. */
 int order_enter(struct step_runner *y, struct step *step, json_t *sends);
 /* Whether x->unit may be sent now. If *@ret_after is not NULL, its jobs must follow those with that idempotency key. */
-bool order_admit(struct run *x, const char **ret_after);
+bool order_admit(struct attempt *x, const char **ret_after);
 /* Lets the next steps follow x->unit, whose jobs are in flight. */
-void order_on_sending(struct run *x);
+void order_on_sending(struct attempt *x);
 /* Gives up the turns of a unit, or of the whole step. */
 void order_leave_unit(struct step_runner *y, struct step *step, size_t unit);
 void order_leave(struct step_runner *y, struct step *step);
@@ -230,7 +233,7 @@ void order_leave(struct step_runner *y, struct step *step);
 
 void lines_init(struct step_runner *y);
 /* Call it when an attempt has not finished its step. Returns false if the caller must schedule the step. */
-bool line_join(struct run *x);
+bool line_join(struct attempt *x);
 /* Call it when an attempt begins. line_join() or line_leave() must follow, because the line waits for the outcome. */
 void line_step_out(struct step_runner *y, struct step *step);
 void line_leave(struct step_runner *y, struct step *step);
@@ -242,22 +245,22 @@ void line_leave(struct step_runner *y, struct step *step);
 void backlogs_init(struct step_runner *y);
 void backlogs_clear(struct step_runner *y);
 /* Counts the step of an attempt that has ended without finishing it. Returns the number of steps in its backlog. */
-size_t backlog_enter(struct run *x);
+size_t backlog_enter(struct attempt *x);
 void backlog_leave(struct step *step);
 /* A part of this size has been sent to the queue of @x. */
-void backlog_on_part_sent(struct run *x, size_t n_bytes);
+void backlog_on_part_sent(struct attempt *x, size_t n_bytes);
 /* Lists the queue of @x and those that wait for it, as StepOrigin.waiting. Returns their number. */
-size_t backlog_list_waiters(const struct run *x, uint32_t ret[static STEP_WAITERS_MAX]);
-/* Begins and ends stalls. */
+size_t backlog_list_waiters(const struct attempt *x, uint32_t ret[static STEP_WAITERS_MAX]);
+/* Pauses the groups that have too many waiting steps, and resumes those whose backlog has shrunk. */
 void backlogs_review(struct step_runner *y, bool has_read_all);
 
-/* ---- rights.c (I3). These report errors with run_fail(). ---- */
+/* ---- rights.c (I3). These report errors with attempt_fail(). ---- */
 
 /* Adds the marks of the step to its terms. Returns false if it is held. */
-bool rights_begin(struct run *x);
+bool rights_begin(struct attempt *x);
 /* @group may be NULL. */
-bool rights_allow_send(struct run *x, const char *topic, const char *group);
-bool rights_allow_creation(const struct run *x, const char *topic);
+bool rights_allow_send(struct attempt *x, const char *topic, const char *group);
+bool rights_allow_creation(const struct attempt *x, const char *topic);
 /* Copies the next word of a list in the terms, and advances *@list. Returns false at its end. */
 bool terms_next_word(const char **list, char word[static TOPIC_NAME_MAX + 1]);
 
@@ -266,7 +269,7 @@ bool terms_next_word(const char **list, char word[static TOPIC_NAME_MAX + 1]);
 /* Call it when the metadata has changed. */
 void orphans_survey(struct step_runner *y);
 /* Call it when an attempt has ended. */
-void orphans_on_attempt(struct run *x);
+void orphans_on_attempt(struct attempt *x);
 usec_t orphans_due_usec(const struct step_runner *y);
 void orphans_work(struct step_runner *y);
 void orphans_clear(struct step_runner *y);
@@ -276,9 +279,9 @@ void orphans_answer(struct request *r, struct shard *s, uint64_t partition_id, b
 /* ---- work.c ---- */
 
 /* Starts the next calls, or finishes the step. The attempt ends when nothing is pending afterwards. */
-void run_work(struct run *x);
+void attempt_work(struct attempt *x);
 
-/* ---- send.c. These report errors with run_fail(). ---- */
+/* ---- send.c. These report errors with attempt_fail(). ---- */
 
 struct step_jobs {
         const struct topic *topic;
@@ -293,21 +296,21 @@ struct step_jobs {
         void (*on_done)(struct step_call *c); /* optional, after a success */
 };
 
-void send_jobs(struct run *x, const struct step_jobs *j);
-void send_job_with_id(struct run *x,
+void send_jobs(struct attempt *x, const struct step_jobs *j);
+void send_job_with_id(struct attempt *x,
                       const struct topic *t,
                       uint32_t n_partitions,
                       const json_t *job);
 /* Appends a step with the terms of @x. */
-void send_step(struct run *x,
+void send_step(struct attempt *x,
                const struct topic_partition *tp,
                const char *key,
                const char *group,
                const json_t *step);
 /* Asks for a queue to be created, as a sender's first job does. A later attempt sees whether it exists. */
-void send_creation(struct run *x, const char *name);
+void send_creation(struct attempt *x, const char *name);
 /* Asks what has become of a job. @on_done also gets the error OFFSET_OUT_OF_RANGE. */
-void send_lookup(struct run *x,
+void send_lookup(struct attempt *x,
                  const struct topic *t,
                  struct job_query job,
                  const char *group,
@@ -316,32 +319,32 @@ void send_lookup(struct run *x,
 void step_call_end(struct step_call *c);
 void step_call_free(struct step_call *c);
 
-static inline const struct state *run_metadata(const struct run *x) {
+static inline const struct state *attempt_metadata(const struct attempt *x) {
         return broker_metadata_state(x->runner->broker);
 }
 
 /* Returns NULL if the topic was deleted. */
-static inline const struct topic_partition *run_source(const struct run *x) {
-        return state_topic_partition(run_metadata(x), x->step->key.partition_id);
+static inline const struct topic_partition *attempt_source(const struct attempt *x) {
+        return state_topic_partition(attempt_metadata(x), x->step->key.partition_id);
 }
 
 /* Returns "" if the step names no valid group. */
-static inline const char *run_group(const struct run *x) {
+static inline const char *attempt_group(const struct attempt *x) {
         const char *name = step_term(x->terms, STEP_GROUP);
 
         return step_origin(name) && group_name_is_valid(name) ? step_origin(name) : "";
 }
 
 /* Returns "" if the topic of steps was deleted. */
-static inline const char *run_queue(const struct run *x) {
-        const struct topic_partition *tp = run_source(x);
+static inline const char *attempt_queue(const struct attempt *x) {
+        const struct topic_partition *tp = attempt_source(x);
 
         return tp ? step_origin(tp->topic->name) ?: "" : "";
 }
 
 /* I9. Returns the name of the step's queue if that has been deleted, and otherwise NULL. */
-static inline const char *run_deleted_queue(const struct run *x) {
-        const struct topic_partition *tp = run_source(x);
+static inline const char *attempt_deleted_queue(const struct attempt *x) {
+        const struct topic_partition *tp = attempt_source(x);
 
         return tp ? orphan_origin(tp->topic->name) : NULL;
 }

@@ -48,7 +48,7 @@ void line_leave(struct step_runner *y, struct step *step) {
         step->line.cause = 0;
 }
 
-/* The others are stuck too, although they make no attempt. */
+/* Copies the problem of @last to the steps before it in its line, so that they are reported as stuck while they wait. */
 static void share_problem(struct step_runner *y, struct step *last) {
         for (struct step *step = last;
              last->problem && (step = step_in(map_prev(&step->line.node), last->line.cause)) &&
@@ -56,7 +56,7 @@ static void share_problem(struct step_runner *y, struct step *last) {
                 step_set_problem(y, step, mem_strdup(last->problem));
 }
 
-bool line_join(struct run *x) {
+bool line_join(struct attempt *x) {
         struct step_runner *y = x->runner;
         const usec_t now = io_now(y->broker->io);
         struct step *step = x->step, *first;

@@ -124,19 +124,19 @@ int order_enter(struct step_runner *y, struct step *step, json_t *sends) {
         return 0;
 }
 
-static bool has_pipelines(const struct run *x) {
-        return run_metadata(x)->cluster.feature_level >= FEATURE_LEVEL_STEP_MARKS;
+static bool has_pipelines(const struct attempt *x) {
+        return attempt_metadata(x)->cluster.feature_level >= FEATURE_LEVEL_STEP_MARKS;
 }
 
 /* Returns the idempotency key under which the jobs of @t are in flight, or NULL. */
 static const char *key_in_flight(const struct step_turn *t) {
-        const struct run *x = t->step->run;
-        const struct run_unit *u = x && x->units ? x->units + t->unit : NULL;
+        const struct attempt *x = t->step->attempt;
+        const struct attempt_unit *u = x && x->units ? x->units + t->unit : NULL;
 
         return u && u->key[0] && !u->has_failed ? u->key : NULL;
 }
 
-bool order_admit(struct run *x, const char **ret_after) {
+bool order_admit(struct attempt *x, const char **ret_after) {
         const struct step_turn unread = { .step = x->step, .lane = LANE_UNREAD }, *latest = NULL;
         struct step_turn *blocked = NULL;
         struct step *step = x->step;
@@ -159,7 +159,7 @@ bool order_admit(struct run *x, const char **ret_after) {
                 }
         }
         if (n > 0 && peer_of(&unread, map_find_le(&x->runner->turns, &unread))) {
-                run_fail(x, TROUBLE_WAITING, "an earlier step has not been read");
+                attempt_fail(x, TROUBLE_WAITING, "an earlier step has not been read");
                 return false;
         }
         if (latest && n == 1 && !x->unit->has_ids && has_pipelines(x))
@@ -172,7 +172,7 @@ bool order_admit(struct run *x, const char **ret_after) {
 }
 
 /* A step that has failed before will probably fail again, and so would all that follow it. */
-void order_on_sending(struct run *x) {
+void order_on_sending(struct attempt *x) {
         const struct step *step = x->step;
 
         for (size_t i = 0; i < step->n_turns && step->stalled_usec == 0 && has_pipelines(x); i++)

@@ -35,11 +35,11 @@ static const struct topic *next_orphan(const struct broker *b, const char *name)
 }
 
 /* A batch that cannot end must not keep the jobs of its queue, because it may be waiting for their space. */
-void orphans_on_attempt(struct run *x) {
+void orphans_on_attempt(struct attempt *x) {
         struct step *step = x->step;
         struct batch_tally *t;
 
-        if (json_object_get(x->json, "sends") || !run_deleted_queue(x))
+        if (json_object_get(x->json, "sends") || !attempt_deleted_queue(x))
                 return;
         t = tally_find(x->runner->shard->state, step->key.partition_id, step->key.offset);
         if (t && x->trouble >= TROUBLE_PASSING) {
@@ -109,7 +109,8 @@ static void on_confirmed(struct group_ask *ask, int error, _unused_ const uint8_
                 error < 0 || !is_drained(c->request->broker, c->shard, c->partition_id));
 }
 
-/* A leader that has been replaced may lack steps. The claim changes nothing, but such a leader cannot commit it. */
+/* A leader that has been replaced may not know all steps. To confirm that the partition is drained, this logs a claim,
+ * which changes nothing but which only the current leader can commit. */
 void orphans_answer(struct request *r, struct shard *s, uint64_t partition_id, bool confirms) {
         const bool has_more = !is_drained(r->broker, s, partition_id);
         struct confirmation *c = confirms && !has_more ? new0(struct confirmation, 1) : NULL;
@@ -159,7 +160,7 @@ static void ask(struct step_runner *y, const struct topic *t) {
         node_call_start(y->broker, &o->call, &q);
 }
 
-/* Their jobs are gone, so nothing else would end them. */
+/* Wakes the waiting batches of a deleted queue. Their jobs no longer exist, so no acknowledgement will wake them. */
 static void wake_batches(struct step_runner *y, uint64_t partition_id) {
         for (struct map_node *n =
                      map_find_ge(&y->steps, &(struct step_key){ partition_id, true, 0 });
@@ -167,7 +168,7 @@ static void wake_batches(struct step_runner *y, uint64_t partition_id) {
              n = map_next(n)) {
                 struct step *step = CONTAINER_OF(n, struct step, by_key);
 
-                if (!step->run && step->stalled_usec == 0)
+                if (!step->attempt && step->stalled_usec == 0)
                         step_wake(y, step);
         }
 }

@@ -12,7 +12,7 @@
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/steps/internal.h"
 
-#define hold(x, ...) ((x)->step->is_held = true, run_fail(x, TROUBLE_LASTING, __VA_ARGS__))
+#define hold(x, ...) ((x)->step->is_held = true, attempt_fail(x, TROUBLE_LASTING, __VA_ARGS__))
 
 bool terms_next_word(const char **list, char word[static TOPIC_NAME_MAX + 1]) {
         const size_t n = strcspn(*list, " ");
@@ -29,13 +29,13 @@ static bool may_write(const struct grants *g, const char *topic) {
 }
 
 struct suspicion {
-        const struct run *run;
+        const struct attempt *attempt;
         char topic[TOPIC_NAME_MAX + 1];
 };
 
 static bool lacks_right(const struct grants *g, void *userdata) {
         struct suspicion *s = userdata;
-        const char *list = step_term(s->run->terms, STEP_TOPICS);
+        const char *list = step_term(s->attempt->terms, STEP_TOPICS);
 
         for (unsigned n = 0; terms_next_word(&list, s->topic); n++)
                 if (n == STEP_TOPICS_MAX || !may_write(g, s->topic))
@@ -43,13 +43,14 @@ static bool lacks_right(const struct grants *g, void *userdata) {
         return false;
 }
 
-static bool may_be_forged(struct run *x) {
-        struct suspicion s = { .run = x };
+static bool may_be_forged(struct attempt *x) {
+        struct suspicion s = { .attempt = x };
         char name[STEP_NAME_SIZE];
-        const char *user = forger_find(x->runner->broker,
-                                       step_name(run_deleted_queue(x) ?: run_queue(x), name),
-                                       lacks_right,
-                                       &s);
+        const char *user =
+                forger_find(x->runner->broker,
+                            step_name(attempt_deleted_queue(x) ?: attempt_queue(x), name),
+                            lacks_right,
+                            &s);
 
         if (user)
                 hold(x,
@@ -59,7 +60,7 @@ static bool may_be_forged(struct run *x) {
         return user;
 }
 
-bool rights_begin(struct run *x) {
+bool rights_begin(struct attempt *x) {
         const struct step_key *key = &x->step->key;
         const struct state *s = x->runner->shard->state;
         const char *mark = step_is_approved(s, key->partition_id, key->offset)
@@ -73,7 +74,7 @@ bool rights_begin(struct run *x) {
                        !may_be_forged(x);
         terms = step_terms_with(x->terms, STEP_STORER, mark);
         if (!terms) {
-                run_fail(x, TROUBLE_PASSING, "the leader is out of memory");
+                attempt_fail(x, TROUBLE_PASSING, "the leader is out of memory");
                 return false;
         }
         mem_free(x->terms);
@@ -95,8 +96,9 @@ static void party_done(struct party *p) {
         mem_free(p->text);
 }
 
-/* @which is STEP_CLIENT for the author, or STEP_STORER. Without memory, the party is not admitted. */
-static void party_load(const struct run *x, enum step_term which, struct party *ret) {
+/* Looks up the rights of the step's author (STEP_CLIENT), or of the client that stored it (STEP_STORER). If an
+ * allocation fails, the party is treated as a user who may not log in, so the step is held. */
+static void party_load(const struct attempt *x, enum step_term which, struct party *ret) {
         const char *text = step_term(x->terms, which);
 
         if (streq(step_term(x->terms, STEP_STORER), STEP_APPROVED))
@@ -112,14 +114,14 @@ static void party_load(const struct run *x, enum step_term which, struct party *
 }
 
 static bool
-party_may_send(struct run *x, enum step_term which, const char *topic, const char *group) {
+party_may_send(struct attempt *x, enum step_term which, const char *topic, const char *group) {
         _cleanup_(party_done) struct party p = {};
         const struct grants *g = &p.grants;
 
         party_load(x, which, &p);
         if (!p.role)
                 return true;
-        /* A certificate that only ACLs name is admitted by its connection. */
+        /* A certificate's subject can have ACLs without being a user. Its login was checked when it connected. */
         if (!g->is_admitted && !(p.is_vouched && p.owner.kind == SCHEDULE_OWNER_ANONYMOUS &&
                                  strchr(p.owner.name, '=')))
                 hold(x, "its %s %s no longer exists, or may not log in", p.role, p.owner.name);
@@ -133,13 +135,13 @@ party_may_send(struct run *x, enum step_term which, const char *topic, const cha
         return false;
 }
 
-bool rights_allow_send(struct run *x, const char *topic, const char *group) {
+bool rights_allow_send(struct attempt *x, const char *topic, const char *group) {
         return party_may_send(x, STEP_STORER, topic, group) &&
                party_may_send(x, STEP_CLIENT, topic, group);
 }
 
-/* As for a client's request to create a queue. */
-static bool party_may_create(const struct run *x, enum step_term which, const char *topic) {
+/* Applies the same rules as when a client asks to create the queue. */
+static bool party_may_create(const struct attempt *x, enum step_term which, const char *topic) {
         const bool is_automatic = x->runner->broker->auto_create;
         _cleanup_(party_done) struct party p = {};
 
@@ -151,7 +153,7 @@ static bool party_may_create(const struct run *x, enum step_term which, const ch
                        (RIGHT_CREATE | (is_automatic ? RIGHT_AUTO_CREATE : 0));
 }
 
-bool rights_allow_creation(const struct run *x, const char *topic) {
+bool rights_allow_creation(const struct attempt *x, const char *topic) {
         return party_may_create(x, STEP_STORER, topic) && party_may_create(x, STEP_CLIENT, topic);
 }
 

@@ -19,11 +19,11 @@
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/transactions/transactions.h"
 
-/* An attempt that takes longer than SLOW_USEC no longer counts against RUNS_MAX (I4). */
-#define RUNS_MAX 512u
-#define SLOW_RUNS_MAX 2048u
+/* An attempt that takes longer than SLOW_USEC no longer counts against ATTEMPTS_MAX (I4). */
+#define ATTEMPTS_MAX 512u
+#define SLOW_ATTEMPTS_MAX 2048u
 #define SLOW_USEC USEC_PER_SEC
-#define RUN_BYTES_MAX ((size_t) 32 << 20)
+#define ATTEMPT_BYTES_MAX ((size_t) 32 << 20)
 #define JOBS_MAX 2u
 #define WAKES_PER_TURN 256u
 #define STARTS_PER_TURN 128u
@@ -75,8 +75,8 @@ void step_defer(struct step_runner *y, struct step *step, usec_t due_usec) {
 }
 
 void step_wake(struct step_runner *y, struct step *step) {
-        if (step->run)
-                run_wake(step->run);
+        if (step->attempt)
+                attempt_wake(step->attempt);
         if (step->state == STEP_RUNNING)
                 return;
         if (step->state == STEP_DEFERRED)
@@ -139,17 +139,17 @@ static struct step_source *source_of(const struct step_runner *y, uint64_t parti
 }
 
 /* The range ends at the first step that is running, and begins after the last earlier one that is deferred. */
-void steps_finished_range(const struct run *x, uint64_t *ret_first, uint64_t *ret_end) {
+void steps_finished_range(const struct attempt *x, uint64_t *ret_first, uint64_t *ret_end) {
         struct step_key key = x->step->key;
         const struct map_node *n;
         const struct step *before;
 
         /* Without deferred steps, the partition's first step is the first running one. */
         n = map_find_ge(&x->runner->steps, &(struct step_key){ .partition_id = key.partition_id });
-        if (CONTAINER_OF(n, struct step, by_key)->run)
+        if (CONTAINER_OF(n, struct step, by_key)->attempt)
                 key = CONTAINER_OF(n, struct step, by_key)->key;
         else
-                LIST_FOREACH(&x->runner->runs, other, struct run, link)
+                LIST_FOREACH(&x->runner->attempts, other, struct attempt, link)
                         if (other->step->key.partition_id == key.partition_id &&
                             !other->step->key.is_watch)
                                 key.offset = MIN(key.offset, other->step->key.offset);
@@ -162,7 +162,7 @@ void steps_finished_range(const struct run *x, uint64_t *ret_first, uint64_t *re
 
 /* ---- Attempts ---- */
 
-void run_fail(struct run *x, enum step_trouble trouble, const char *format, ...) {
+void attempt_fail(struct attempt *x, enum step_trouble trouble, const char *format, ...) {
         char text[512];
         va_list ap;
 
@@ -183,29 +183,29 @@ void run_fail(struct run *x, enum step_trouble trouble, const char *format, ...)
         x->problem = mem_strdup(text);
 }
 
-bool run_may_write(struct run *x) {
+bool attempt_may_write(struct attempt *x) {
         struct broker *b = x->runner->broker;
 
         if (b->stage == BROKER_SERVING && shard_is_writable(x->runner->shard) &&
             !x->runner->is_frozen && !transactions_are_paused(b->transactions) &&
             !mirror_rejects_writers(b, x->step->key.partition_id))
                 return true;
-        run_fail(x, TROUBLE_WAITING, "the shard takes no writes now");
+        attempt_fail(x, TROUBLE_WAITING, "the shard takes no writes now");
         return false;
 }
 
-void run_wake(struct run *x) {
+void attempt_wake(struct attempt *x) {
         if (list_is_empty(&x->ready))
                 list_append(&x->runner->ready, &x->ready);
         set_timer(x->runner, 0);
 }
 
-static void run_charge(struct run *x, size_t n_bytes) {
+static void attempt_charge(struct attempt *x, size_t n_bytes) {
         x->runner->n_bytes += n_bytes - x->n_bytes;
         x->n_bytes = n_bytes;
 }
 
-static void run_free(struct run *x) {
+static void attempt_free(struct attempt *x) {
         struct step_runner *y = x->runner;
         struct step_call *c;
 
@@ -217,8 +217,8 @@ static void run_free(struct run *x) {
         list_remove(&x->ready);
         list_remove(&x->waiter.link);
         list_remove(&x->ask.link);
-        run_charge(x, 0);
-        y->n_runs--;
+        attempt_charge(x, 0);
+        y->n_attempts--;
         log_read_free(x->read);
         json_decref(x->json);
         json_decref(x->part);
@@ -232,9 +232,9 @@ static void run_free(struct run *x) {
         mem_free(x);
 }
 
-static void warn(const struct run *x) {
+static void warn(const struct attempt *x) {
         struct step_runner *y = x->runner;
-        const struct topic_partition *tp = run_source(x);
+        const struct topic_partition *tp = attempt_source(x);
         const usec_t now = io_now(y->broker->io);
 
         if (!tp || (y->warned_usec > 0 && usec_sub(now, y->warned_usec) < WARNING_USEC))
@@ -254,13 +254,13 @@ static void warn(const struct run *x) {
 
 /* I4. The delay grows with the time without progress. With many deferred steps, its limit keeps the attempts of a
  * backlog below about a thousand, or 4 MB, a second. */
-static void run_end(struct run *x) {
+static void attempt_end(struct attempt *x) {
         struct step_runner *y = x->runner;
         const usec_t now = io_now(y->broker->io);
         struct step *step = x->step;
         usec_t usec;
 
-        step->run = NULL;
+        step->attempt = NULL;
         step->stalled_usec = x->trouble == TROUBLE_IDLE ? 0 : step->stalled_usec ?: now;
         usec = usec_sub(now, step->stalled_usec);
         if (x->trouble < TROUBLE_PASSING)
@@ -289,13 +289,13 @@ static void run_end(struct run *x) {
                                                RETRY_USEC_MAX + n_retrying * (USEC_PER_MSEC +
                                                                               x->n_bytes / 4)));
         }
-        run_free(x);
+        attempt_free(x);
 }
 
 /* ---- Reading ---- */
 
 /* Leaves x->text NULL if the offset has no message. Return: 0; -EBADMSG; -ENOMEM. */
-static int decode(struct run *x, const struct log_read_slice *slice) {
+static int decode(struct attempt *x, const struct log_read_slice *slice) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = {};
         const int64_t offset = (int64_t) x->step->key.offset;
         struct record record = { .offset = -1 };
@@ -325,7 +325,7 @@ static int decode(struct run *x, const struct log_read_slice *slice) {
 }
 
 static int job_run(struct io_job *job) {
-        struct run *x = CONTAINER_OF(job, struct run, job);
+        struct attempt *x = CONTAINER_OF(job, struct attempt, job);
         size_t n;
         int r;
 
@@ -338,7 +338,7 @@ static int job_run(struct io_job *job) {
         return r > 0 ? decode(x, log_read_slices(x->read, &n)) : r ?: -EBADMSG;
 }
 
-static struct step_window *window_of(const struct run *x) {
+static struct step_window *window_of(const struct attempt *x) {
         return x->runner->windows + x->is_woken;
 }
 
@@ -348,7 +348,7 @@ static void windows_clear(struct step_runner *y) {
 }
 
 /* Returns the batch that begins with the step, if a window has it and it is small. */
-static const struct log_read_slice *window_find(const struct run *x) {
+static const struct log_read_slice *window_find(const struct attempt *x) {
         for (size_t i = 0; i < ELEMENTSOF(x->runner->windows); i++) {
                 const struct step_window *w = x->runner->windows + i;
                 size_t n = 0;
@@ -366,7 +366,7 @@ static const struct log_read_slice *window_find(const struct run *x) {
 }
 
 /* A step that is corrupt has no keys to keep in order. */
-static void on_read(struct run *x, int r) {
+static void on_read(struct attempt *x, int r) {
         const bool is_corrupt =
                 r == -EBADMSG && x->read &&
                 broker_unreadable(x->runner->broker, x->step->key.partition_id, x->read) ==
@@ -376,42 +376,42 @@ static void on_read(struct run *x, int r) {
         if (r >= 0 || is_corrupt)
                 r = order_enter(x->runner, x->step, json_object_get(x->json, "sends"));
         if (is_corrupt)
-                run_fail(x, TROUBLE_LASTING, "the step is corrupt");
+                attempt_fail(x, TROUBLE_LASTING, "the step is corrupt");
         else if (r < 0)
-                run_fail(x, TROUBLE_PASSING, "the step cannot be read at the moment");
+                attempt_fail(x, TROUBLE_PASSING, "the step cannot be read at the moment");
         else if (x->read)
                 (void) log_read_slices(x->read, &n);
         if (x->text && x->n_bytes == 0)
-                run_charge(x, strlen(x->text));
+                attempt_charge(x, strlen(x->text));
         if (n > 1) {
                 log_read_free(window_of(x)->read);
                 *window_of(x) =
                         (struct step_window){ x->step->key.partition_id, TAKE_PTR(x->read) };
         }
         x->read = log_read_free(x->read);
-        run_wake(x);
+        attempt_wake(x);
 }
 
 static void job_done(struct io_job *job, int r) {
-        struct run *x = CONTAINER_OF(job, struct run, job);
+        struct attempt *x = CONTAINER_OF(job, struct attempt, job);
 
         x->runner->n_jobs--;
         x->n_pending--;
         on_read(x, r);
 }
 
-static void submit(struct run *x) {
+static void submit(struct attempt *x) {
         x->runner->n_jobs++;
         x->n_pending++;
         io_submit(x->runner->broker->io, IO_LANE_READ, &x->job);
 }
 
-void run_parse_part(struct run *x) {
-        run_charge(x, MAX(x->n_bytes, x->part_text.size));
+void attempt_parse_part(struct attempt *x) {
+        attempt_charge(x, MAX(x->n_bytes, x->part_text.size));
         submit(x);
 }
 
-static void read_step(struct run *x) {
+static void read_step(struct attempt *x) {
         const struct step_key *key = &x->step->key;
         const struct log_read_slice *slice = window_find(x);
         const bool reads_ahead = x->is_woken || !x->step->has_turns;
@@ -448,49 +448,50 @@ static void read_step(struct run *x) {
 
 /* ---- Finishing ---- */
 
-static void on_finished(struct run *x, int error) {
+static void on_finished(struct attempt *x, int error) {
         x->n_pending--;
         x->is_finished = error >= 0;
         if (error < 0)
-                run_fail(x,
-                         TROUBLE_PASSING,
-                         "%s",
-                         drmq_error_text(broker_outcome(x->runner->shard, error)));
-        run_wake(x);
+                attempt_fail(x,
+                             TROUBLE_PASSING,
+                             "%s",
+                             drmq_error_text(broker_outcome(x->runner->shard, error)));
+        attempt_wake(x);
 }
 
 static void on_entry_done(struct waiter *w, int error) {
-        on_finished(CONTAINER_OF(w, struct run, waiter), error);
+        on_finished(CONTAINER_OF(w, struct attempt, waiter), error);
 }
 
 static void on_ask_done(struct group_ask *ask, int error, _unused_ const uint8_t *results) {
-        on_finished(CONTAINER_OF(ask, struct run, ask), error);
+        on_finished(CONTAINER_OF(ask, struct attempt, ask), error);
 }
 
-static void write_finish(const struct run *x, struct byte_writer *w, uint64_t last, uint64_t next) {
+static void
+write_finish(const struct attempt *x, struct byte_writer *w, uint64_t last, uint64_t next) {
         steps_write_finish(w,
                            x->step->key.partition_id,
                            x->step->key.offset,
                            last,
                            next,
-                           x->terms && run_group(x)[0] ? step_term(x->terms, STEP_GROUP) : "");
+                           x->terms && attempt_group(x)[0] ? step_term(x->terms, STEP_GROUP) : "");
 }
 
-static void finish_up_to(struct run *x, uint64_t last) {
+static void finish_up_to(struct attempt *x, uint64_t last) {
         struct coordinator *c = x->runner->shard->coordinator;
 
-        if (!run_may_write(x))
+        if (!attempt_may_write(x))
                 return;
         x->n_pending++;
         coordinator_ask(c, &x->ask, on_ask_done);
         write_finish(x, coordinator_write(c), last, /* next= */ 0);
 }
 
-void run_finish(struct run *x, const char *result, uint64_t keep_ms, const json_t *next) {
+void attempt_finish(struct attempt *x, const char *result, uint64_t keep_ms, const json_t *next) {
         _cleanup_(slice_done) struct slice result_batch = {}, next_batch = {};
         _cleanup_(mem_freep) char *text = next ? step_dump(next) : NULL;
         _cleanup_(byte_writer_done) struct byte_writer w = {};
-        const struct topic_partition *source = run_source(x), *target;
+        const struct topic_partition *source = attempt_source(x), *target;
         struct broker *b = x->runner->broker;
         struct shard *s = x->runner->shard;
         struct proposal *p;
@@ -498,20 +499,20 @@ void run_finish(struct run *x, const char *result, uint64_t keep_ms, const json_
         int64_t time_ms;
         int r;
 
-        if (run_deleted_queue(x)) /* I9 */
+        if (attempt_deleted_queue(x)) /* I9 */
                 result = NULL;
         if (!result && !next) {
                 finish_up_to(x, x->step->key.offset);
                 return;
         }
-        if (!run_may_write(x))
+        if (!attempt_may_write(x))
                 return;
         target = result ? results_target(b, s, source, RESULT_PREFIX, /* c= */ NULL) : NULL;
         if (result && !target) {
-                run_fail(x,
-                         TROUBLE_PASSING,
-                         "topic " RESULT_PREFIX "%s cannot be created; check limits.partitions",
-                         source->topic->name);
+                attempt_fail(x,
+                             TROUBLE_PASSING,
+                             "topic " RESULT_PREFIX "%s cannot be created; check limits.partitions",
+                             source->topic->name);
                 return;
         }
         policy_prepare_expiry(b, s);
@@ -531,13 +532,15 @@ void run_finish(struct run *x, const char *result, uint64_t keep_ms, const json_
                                &result_batch,
                                p->slices + n++);
         if (r >= 0 && next)
-                r = step_add(
-                        s,
-                        &(struct step_message){
-                                source->id, run_group(x), x->terms, text, .size = strlen(text) },
-                        time_ms,
-                        &next_batch,
-                        p->slices + n++);
+                r = step_add(s,
+                             &(struct step_message){ source->id,
+                                                     attempt_group(x),
+                                                     x->terms,
+                                                     text,
+                                                     .size = strlen(text) },
+                             time_ms,
+                             &next_batch,
+                             p->slices + n++);
         if (r >= 0) {
                 write_finish(x,
                              &w,
@@ -557,9 +560,9 @@ void run_finish(struct run *x, const char *result, uint64_t keep_ms, const json_
 
 /* ---- Choosing steps ---- */
 
-static void run_start(struct step_runner *y, struct step *step) {
+static void attempt_start(struct step_runner *y, struct step *step) {
         const struct step_source *source = source_of(y, step->key.partition_id);
-        struct run *x = source ? new0(struct run, 1) : NULL;
+        struct attempt *x = source ? new0(struct attempt, 1) : NULL;
         const uint64_t offset = step->key.offset;
         uint64_t live;
 
@@ -575,15 +578,15 @@ static void run_start(struct step_runner *y, struct step *step) {
         x->runner = y;
         x->step = step;
         x->is_woken = step->due_usec == 0 && step->n_turns > 0;
-        step->run = x;
+        step->attempt = x;
         x->begun_usec = io_now(y->broker->io);
         x->job = (struct io_job){ .run = job_run, .done = job_done };
         list_init(&x->ready);
         list_init(&x->answered);
         list_init(&x->waiter.link);
         list_init(&x->ask.link);
-        list_append(&y->runs, &x->link);
-        y->n_runs++;
+        list_append(&y->attempts, &x->link);
+        y->n_attempts++;
 
         live = partition_next_live(source->partition, offset);
         if (live == offset) {
@@ -591,20 +594,20 @@ static void run_start(struct step_runner *y, struct step *step) {
                 return;
         }
         finish_up_to(x, MIN(live, source->partition->next_offset) - 1);
-        run_wake(x);
+        attempt_wake(x);
 }
 
 static bool has_room(const struct step_runner *y) {
         const usec_t now = io_now(y->broker->io);
-        size_t n = y->n_runs;
+        size_t n = y->n_attempts;
 
-        LIST_FOREACH((struct list *) &y->runs, x, struct run, link) {
-                if (n < RUNS_MAX || usec_sub(now, x->begun_usec) < SLOW_USEC)
+        LIST_FOREACH((struct list *) &y->attempts, x, struct attempt, link) {
+                if (n < ATTEMPTS_MAX || usec_sub(now, x->begun_usec) < SLOW_USEC)
                         break;
                 n--;
         }
-        return n < RUNS_MAX && y->n_runs < SLOW_RUNS_MAX && y->n_jobs < JOBS_MAX &&
-               y->n_bytes < RUN_BYTES_MAX;
+        return n < ATTEMPTS_MAX && y->n_attempts < SLOW_ATTEMPTS_MAX && y->n_jobs < JOBS_MAX &&
+               y->n_bytes < ATTEMPT_BYTES_MAX;
 }
 
 static bool may_read_more(const struct step_runner *y) {
@@ -638,7 +641,7 @@ static bool start_new(struct step_runner *y) {
                         MAX(offset + 1, MIN(partition_next_live(p, offset), p->next_offset));
                 step->key = (struct step_key){ .partition_id = p->id, .offset = offset };
                 (void) map_insert(&y->steps, &step->key, &step->by_key, NULL);
-                run_start(y, step);
+                attempt_start(y, step);
                 if (!step->has_turns)
                         order_reserve(y, step);
                 return true;
@@ -652,7 +655,7 @@ static bool start_due(struct step_runner *y) {
         if (!n || CONTAINER_OF(n, struct step, by_due)->due_usec > io_now(y->broker->io))
                 return false;
         map_remove(&y->due, n);
-        run_start(y, CONTAINER_OF(n, struct step, by_due));
+        attempt_start(y, CONTAINER_OF(n, struct step, by_due));
         return true;
 }
 
@@ -767,16 +770,16 @@ static bool has_read_all(struct step_runner *y) {
 
 static void run_ready(struct step_runner *y) {
         struct step_call *c;
-        struct run *x;
+        struct attempt *x;
 
-        for (unsigned n = 0; n < WAKES_PER_TURN && (x = list_pop(&y->ready, struct run, ready));
+        for (unsigned n = 0; n < WAKES_PER_TURN && (x = list_pop(&y->ready, struct attempt, ready));
              n++) {
                 while ((c = list_first(&x->answered, struct step_call, link)))
                         step_call_end(c);
                 if (!x->is_finished && source_of(y, x->step->key.partition_id))
-                        run_work(x);
+                        attempt_work(x);
                 if (x->n_pending == 0)
-                        run_end(x);
+                        attempt_end(x);
         }
         if (!list_is_empty(&y->ready))
                 set_timer(y, 0);
@@ -788,9 +791,9 @@ static void follow_term(struct step_runner *y, uint64_t term) {
                 return;
         LIST_FOREACH(&y->calls, c, struct step_call, link)
                 step_call_free(c);
-        LIST_FOREACH(&y->runs, x, struct run, link) {
-                x->step->run = NULL;
-                run_free(x);
+        LIST_FOREACH(&y->attempts, x, struct attempt, link) {
+                x->step->attempt = NULL;
+                attempt_free(x);
         }
         MAP_FOREACH(&y->steps, n)
                 step_free(y, CONTAINER_OF(n, struct step, by_key));
@@ -835,7 +838,7 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
                 y->stall_usec = now + STALL_USEC + y->backlogs.n_nodes * USEC_PER_MSEC / 10;
                 backlogs_review(y, has_read_all(y));
         }
-        if (y->n_runs == 0 && list_is_empty(&y->shard->state->steps.active))
+        if (y->n_attempts == 0 && list_is_empty(&y->shard->state->steps.active))
                 windows_clear(y);
         broker_settle(y->broker);
 }
@@ -889,7 +892,7 @@ int step_runner_new(struct broker *b, struct shard *s, struct step_runner **ret)
         backlogs_init(y);
         lines_init(y);
         y->steps_max = STEPS_MAX;
-        list_init(&y->runs);
+        list_init(&y->attempts);
         list_init(&y->ready);
         list_init(&y->calls);
         *ret = y;

@@ -27,10 +27,10 @@
 void step_call_free(struct step_call *c) {
         node_call_cancel(&c->call);
         list_remove(&c->link);
-        c->run->n_pending--;
+        c->attempt->n_pending--;
         if (c->unit)
                 c->unit->n_pending--;
-        c->run->runner->n_calls--;
+        c->attempt->runner->n_calls--;
         byte_writer_done(&c->table);
         byte_writer_done(&c->body);
         mem_free(c->text);
@@ -41,8 +41,8 @@ static void on_answer(struct step_call *c, enum drmq_error error, const char *te
         c->error = error;
         c->text = text && text[0] ? mem_strdup(text) : NULL;
         list_remove(&c->link);
-        list_append(&c->run->answered, &c->link);
-        run_wake(c->run);
+        list_append(&c->attempt->answered, &c->link);
+        attempt_wake(c->attempt);
 }
 
 static void on_response(struct node_call *call, struct node_response *response) {
@@ -89,7 +89,7 @@ static void call(const struct step_call *like,
                  const void *message,
                  const struct byte_writer *table) {
         struct step_call *c = table->failed ? NULL : mem_dup(like, sizeof(*like));
-        struct step_runner *y = like->run->runner;
+        struct step_runner *y = like->attempt->runner;
         struct broker *b = y->broker;
         const struct node_request q = {
                 .shard = shard,
@@ -100,7 +100,7 @@ static void call(const struct step_call *like,
         };
 
         if (!c) {
-                run_fail(like->run, TROUBLE_PASSING, "the leader is out of memory");
+                attempt_fail(like->attempt, TROUBLE_PASSING, "the leader is out of memory");
                 return;
         }
         c->shard = shard;
@@ -108,8 +108,8 @@ static void call(const struct step_call *like,
         c->call.on_done = on_response;
         list_append(&y->calls, &c->link);
         y->n_calls++;
-        c->run->n_pending++;
-        c->unit = c->run->unit;
+        c->attempt->n_pending++;
+        c->unit = c->attempt->unit;
         if (c->unit)
                 c->unit->n_pending++;
         if (is_silent(y, shard))
@@ -119,7 +119,7 @@ static void call(const struct step_call *like,
 }
 
 void step_call_end(struct step_call *c) {
-        struct run *x = c->run;
+        struct attempt *x = c->attempt;
         const enum drmq_error e = c->error;
         struct owner o;
         bool is_vouched;
@@ -133,14 +133,14 @@ void step_call_end(struct step_call *c) {
             step_terms_owner(x->terms, &o, &is_vouched))
                 quota_charge_write(x->runner->broker, owner_user(x->runner->broker, o), c->n_bytes);
         if (e != DRMQ_ERROR_NONE && e != DRMQ_ERROR_OFFSET_OUT_OF_RANGE)
-                run_fail(x,
-                         (drmq_error_is_retriable(e) && e != DRMQ_ERROR_DISK_FULL) ||
-                                         e == DRMQ_ERROR_ACROSS_SHARDS
-                                 ? TROUBLE_PASSING
-                                 : TROUBLE_LASTING,
-                         "topic %s: %s",
-                         c->topic,
-                         c->text ?: drmq_error_text(e));
+                attempt_fail(x,
+                             (drmq_error_is_retriable(e) && e != DRMQ_ERROR_DISK_FULL) ||
+                                             e == DRMQ_ERROR_ACROSS_SHARDS
+                                     ? TROUBLE_PASSING
+                                     : TROUBLE_LASTING,
+                             "topic %s: %s",
+                             c->topic,
+                             c->text ?: drmq_error_text(e));
         else if (c->on_done)
                 c->on_done(c);
         x->unit = NULL;
@@ -148,14 +148,14 @@ void step_call_end(struct step_call *c) {
 }
 
 static struct step_call
-call_for(struct run *x, const struct topic *t, void (*on_done)(struct step_call *c)) {
-        struct step_call c = { .run = x, .on_done = on_done };
+call_for(struct attempt *x, const struct topic *t, void (*on_done)(struct step_call *c)) {
+        struct step_call c = { .attempt = x, .on_done = on_done };
 
         memcpy(c.topic, t->name, strlen(t->name) + 1);
         return c;
 }
 
-void send_lookup(struct run *x,
+void send_lookup(struct attempt *x,
                  const struct topic *t,
                  struct job_query job,
                  const char *group,
@@ -177,7 +177,7 @@ void send_lookup(struct run *x,
 }
 
 /* Returns the name by which produce-keys.c knows the author. */
-static const char *author_name(const struct run *x) {
+static const char *author_name(const struct attempt *x) {
         struct owner o;
         bool is_vouched;
 
@@ -188,11 +188,11 @@ static const char *author_name(const struct run *x) {
                        : "";
 }
 
-void send_creation(struct run *x, const char *name) {
+void send_creation(struct attempt *x, const char *name) {
         Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
         Drmq__Proto__NewTopic topic = DRMQ__PROTO__NEW_TOPIC__INIT, *topics = &topic;
         Drmq__Proto__TopicSetting acked = DRMQ__PROTO__TOPIC_SETTING__INIT, *settings = &acked;
-        struct step_call c = { .run = x };
+        struct step_call c = { .attempt = x };
 
         (void) snprintf(c.topic, sizeof(c.topic), "%s", name);
         acked.tag = POLICY_CLEANUP;
@@ -205,7 +205,7 @@ void send_creation(struct run *x, const char *name) {
         q.topic = &topics;
         q.n_topic = 1;
         q.charged_user_id = reserve_user_named(x->runner->broker, author_name(x));
-        if (run_may_write(x))
+        if (attempt_may_write(x))
                 call(&c, SHARD_METADATA, FRAME_TOPIC_CREATE, &q, &(struct byte_writer){});
 }
 
@@ -271,7 +271,7 @@ fingerprint(const char *key, const char *value, const struct record_header *head
 
 /* Delays count from the time of the step. Returns the job's fingerprint, if it has an id. */
 static uint64_t parcel_add(struct parcel *p,
-                           const struct run *x,
+                           const struct attempt *x,
                            uint64_t partition_id,
                            const json_t *job,
                            json_t *extra) {
@@ -315,7 +315,7 @@ static uint64_t parcel_add(struct parcel *p,
         return text_of(job, "dedup_id") ? fingerprint(key, value, headers, n) : 0;
 }
 
-static void parcel_init(struct parcel *p, const struct run *x) {
+static void parcel_init(struct parcel *p, const struct attempt *x) {
         *p = (struct parcel){};
         builder_init(&p->builder,
                      (size_t) MIN((uint64_t) BATCH_BYTES, x->runner->broker->batch_bytes_max),
@@ -330,7 +330,7 @@ static void parcel_send(struct parcel *p,
         Drmq__Proto__ProduceRequest q = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
         Drmq__Proto__StepOrigin origin = DRMQ__PROTO__STEP_ORIGIN__INIT;
         uint32_t waiters[STEP_WAITERS_MAX];
-        struct run *x = c->run;
+        struct attempt *x = c->attempt;
 
         parcel_seal(p);
         origin.after = (char *) (p->after ?: "");
@@ -356,7 +356,7 @@ static void parcel_send(struct parcel *p,
         if (p->batches.size > 0)
                 byte_writer_bytes(&p->rows, p->batches.data, p->batches.size);
         p->rows.failed |= p->batches.failed || p->error < 0;
-        if (run_may_write(x))
+        if (attempt_may_write(x))
                 call(c, broker_shard_of(x->runner->broker, tp), FRAME_STEP_FORWARD, &q, &p->rows);
         key->step = NULL;
         builder_done(&p->builder);
@@ -389,14 +389,14 @@ static int placed_compare(const void *a, const void *b) {
         return CMP(x->shard, y->shard) ?: CMP(x->partition, y->partition) ?: CMP(x->index, y->index);
 }
 
-void send_jobs(struct run *x, const struct step_jobs *j) {
+void send_jobs(struct attempt *x, const struct step_jobs *j) {
         _cleanup_(mem_freep) struct placed *all = new (struct placed, j->end - j->first + 1);
         struct topic_partition *const *partitions = j->topic->partitions;
         Drmq__Proto__ProduceKey key = key_of(j->key);
         size_t n = 0;
 
         if (!all) {
-                run_fail(x, TROUBLE_PASSING, "the leader is out of memory");
+                attempt_fail(x, TROUBLE_PASSING, "the leader is out of memory");
                 return;
         }
         for (size_t i = j->first; i < j->end; i++) {
@@ -431,25 +431,25 @@ void send_jobs(struct run *x, const struct step_jobs *j) {
 
 static void on_id_done(struct step_call *c);
 
-static struct job_key id_of(const struct run *x, const json_t *job) {
+static struct job_key id_of(const struct attempt *x, const json_t *job) {
         const char *id = text_of(job, "dedup_id");
 
         return job_key_of(author_name(x), id, strlen(id));
 }
 
 /* I10. Whether the job is the next run of the one that has chained it. */
-static bool is_next_run(const struct run *x,
+static bool is_next_run(const struct attempt *x,
                         const struct topic *t,
                         const json_t *job,
                         struct job_query *ret_parent) {
-        return step_job_replaces(job) && streq(t->name, run_queue(x)) &&
+        return step_job_replaces(job) && streq(t->name, attempt_queue(x)) &&
                place_parse(step_parent_with_id(x->terms, id_of(x, job).hash), ret_parent) &&
                ret_parent->partition < t->n_partitions;
 }
 
 /* A job that was sent during the parent's run is in its partition, and therefore on the step's shard. It counts even if it
  * has finished by now, because it has then chained a next run of its own. */
-static bool has_successor(const struct run *x,
+static bool has_successor(const struct attempt *x,
                           const struct topic *t,
                           const json_t *job,
                           struct job_query parent) {
@@ -463,7 +463,7 @@ static bool has_successor(const struct run *x,
 
 /* The id first goes to its home, the shard of partition 0, which knows the partition of any earlier message with it.
  * A job that replaces needs no home, because any shard leads it to its predecessor. */
-static void send_id(struct run *x,
+static void send_id(struct attempt *x,
                     const struct topic *t,
                     const json_t *job,
                     uint32_t partition,
@@ -499,21 +499,21 @@ static void send_id(struct run *x,
 }
 
 static void on_id_done(struct step_call *c) {
-        const struct topic *t = state_topic(run_metadata(c->run), c->topic);
+        const struct topic *t = state_topic(attempt_metadata(c->attempt), c->topic);
         const uint32_t partition = (uint32_t) (c->fingerprint & ID_PARTITION_BITS);
 
         if (c->has_offset)
                 return;
         if ((c->is_placed && !step_job_replaces(c->job)) || !t || partition >= t->n_partitions)
-                run_fail(c->run,
-                         TROUBLE_PASSING,
-                         "the partition for an id of topic %s is not known",
-                         c->topic);
+                attempt_fail(c->attempt,
+                             TROUBLE_PASSING,
+                             "the partition for an id of topic %s is not known",
+                             c->topic);
         else
-                send_id(c->run, t, c->job, partition, /* is_placed= */ true);
+                send_id(c->attempt, t, c->job, partition, /* is_placed= */ true);
 }
 
-void send_job_with_id(struct run *x,
+void send_job_with_id(struct attempt *x,
                       const struct topic *t,
                       uint32_t n_partitions,
                       const json_t *job) {
@@ -524,7 +524,7 @@ void send_job_with_id(struct run *x,
                 /* is_placed= */ step_job_replaces(job));
 }
 
-void send_step(struct run *x,
+void send_step(struct attempt *x,
                const struct topic_partition *tp,
                const char *key_text,
                const char *group,

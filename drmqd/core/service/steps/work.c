@@ -16,20 +16,20 @@
 #include "drmqd/core/service/steps/internal.h"
 
 /* Beyond these, an attempt makes one call at a time. */
-#define RUN_CALLS_MAX 32u
+#define ATTEMPT_CALLS_MAX 32u
 #define CALLS_IN_FLIGHT_MAX 768u
 
-static void fail_malformed(struct run *x, const char *problem) {
-        run_fail(x, TROUBLE_LASTING, "the step is malformed: %s", problem);
+static void fail_malformed(struct attempt *x, const char *problem) {
+        attempt_fail(x, TROUBLE_LASTING, "the step is malformed: %s", problem);
 }
 
-static void fail_no_memory(struct run *x) {
-        run_fail(x, TROUBLE_PASSING, "the leader is out of memory");
+static void fail_no_memory(struct attempt *x) {
+        attempt_fail(x, TROUBLE_PASSING, "the leader is out of memory");
 }
 
 /* Gateways make the same keys. */
 static char *
-key_of(const struct run *x, const char *kind, size_t number, char key[static STEP_KEY_SIZE]) {
+key_of(const struct attempt *x, const char *kind, size_t number, char key[static STEP_KEY_SIZE]) {
         (void) snprintf(key,
                         STEP_KEY_SIZE,
                         STEP_KEY_PREFIX "%.32s:%s%zu",
@@ -41,33 +41,34 @@ key_of(const struct run *x, const char *kind, size_t number, char key[static STE
 
 /* ---- Admission (I3) ---- */
 
-static bool is_within_quota(struct run *x) {
+static bool is_within_quota(struct attempt *x) {
         struct broker *b = x->runner->broker;
         struct owner o;
         bool is_vouched;
 
         if (!step_terms_owner(x->terms, &o, &is_vouched) || quota_allows_write(b, owner_user(b, o)))
                 return true;
-        run_fail(x, TROUBLE_PASSING, "its author %s has used up its produce quota", o.name);
+        attempt_fail(x, TROUBLE_PASSING, "its author %s has used up its produce quota", o.name);
         return false;
 }
 
 /* The queue has been deleted since the step was stored. */
-static void create_queue(struct run *x, const char *name) {
+static void create_queue(struct attempt *x, const char *name) {
         if (!rights_allow_creation(x, name)) {
-                run_fail(x, TROUBLE_LASTING, "topic %s does not exist", name);
+                attempt_fail(x, TROUBLE_LASTING, "topic %s does not exist", name);
                 return;
         }
         send_creation(x, name);
-        run_fail(x, TROUBLE_PASSING, "topic %s cannot be created; check limits.partitions", name);
+        attempt_fail(
+                x, TROUBLE_PASSING, "topic %s cannot be created; check limits.partitions", name);
 }
 
 /* Returns the topic, and the partition count to place jobs by, if the step may send there. */
 static const struct topic *
-admit(struct run *x, const char *name, const char *group, uint32_t *ret_n) {
+admit(struct attempt *x, const char *name, const char *group, uint32_t *ret_n) {
         const char *topics = step_term(x->terms, STEP_TOPICS),
                    *counts = step_term(x->terms, STEP_PARTITIONS);
-        const struct topic *t = state_topic(run_metadata(x), name);
+        const struct topic *t = state_topic(attempt_metadata(x), name);
         char word[TOPIC_NAME_MAX + 1], count[TOPIC_NAME_MAX + 1] = "";
         uint64_t n;
 
@@ -77,7 +78,7 @@ admit(struct run *x, const char *name, const char *group, uint32_t *ret_n) {
                         break;
         }
         /* The queue of a batch may have been restored under another name. */
-        if (!word[0] && !(group && t && t->mirror && streq(name, run_queue(x)))) {
+        if (!word[0] && !(group && t && t->mirror && streq(name, attempt_queue(x)))) {
                 fail_malformed(x,
                                "it names a topic for which its author's rights were not checked");
                 return NULL;
@@ -100,13 +101,13 @@ admit(struct run *x, const char *name, const char *group, uint32_t *ret_n) {
 
 /* ---- Follow-ups ---- */
 
-static bool may_call(const struct run *x) {
+static bool may_call(const struct attempt *x) {
         return x->n_pending == 0 ||
-               (x->n_pending < RUN_CALLS_MAX && x->runner->n_calls < CALLS_IN_FLIGHT_MAX);
+               (x->n_pending < ATTEMPT_CALLS_MAX && x->runner->n_calls < CALLS_IN_FLIGHT_MAX);
 }
 
 /* Sends the jobs without an id from the first unsent one up to @end. How a step is cut never changes between attempts. */
-static void send_plain(struct run *x, struct step_jobs j, size_t end) {
+static void send_plain(struct attempt *x, struct step_jobs j, size_t end) {
         const bool is_whole = x->unit->first_unsent == 0 && end == json_array_size(j.jobs);
         const size_t number = (size_t) (x->unit - x->units) +
                               (BUG(STEP_NEW_KEY) ? STEP_UNITS_MAX * x->runner->shard->led_term : 0);
@@ -129,7 +130,7 @@ static void send_plain(struct run *x, struct step_jobs j, size_t end) {
         order_on_sending(x);
 }
 
-static void check_unit(struct run *x, const json_t *jobs) {
+static void check_unit(struct attempt *x, const json_t *jobs) {
         struct step_check k = {};
 
         x->unit->is_checked = true;
@@ -141,10 +142,10 @@ static void check_unit(struct run *x, const json_t *jobs) {
 
 /* Each job with an id needs a call of its own, and the others share one. If a key occurs twice, those calls wait for
  * each other (I7). */
-static void send_unit(struct run *x, const char *topic, const json_t *jobs) {
+static void send_unit(struct attempt *x, const char *topic, const json_t *jobs) {
         const bool is_serial = x->step->repeats >> (x->unit - x->units) & 1;
         struct step_jobs j = { .jobs = jobs };
-        struct run_unit *u = x->unit;
+        struct attempt_unit *u = x->unit;
 
         if (!u->is_checked)
                 check_unit(x, jobs);
@@ -176,7 +177,7 @@ static void send_unit(struct run *x, const char *topic, const json_t *jobs) {
 }
 
 /* Passes a batch on to the steps of its own queue. */
-static void forward_batch(struct run *x, json_t *batch) {
+static void forward_batch(struct attempt *x, json_t *batch) {
         json_auto_t *copy = json_copy(batch), *step = NULL;
         struct step_topics topics = {};
         struct step_check k = { .topics = &topics };
@@ -204,10 +205,10 @@ static void forward_batch(struct run *x, json_t *batch) {
                                     /* c= */ NULL)
                    : NULL;
         if (!tp) {
-                run_fail(x,
-                         TROUBLE_PASSING,
-                         "topic " STEP_PREFIX "%s cannot be created; check limits.partitions",
-                         text_of(batch, "topic"));
+                attempt_fail(x,
+                             TROUBLE_PASSING,
+                             "topic " STEP_PREFIX "%s cannot be created; check limits.partitions",
+                             text_of(batch, "topic"));
                 return;
         }
         (void) key_of(x, "u", (size_t) (x->unit - x->units), key);
@@ -219,13 +220,13 @@ static void forward_batch(struct run *x, json_t *batch) {
 }
 
 /* I9. Whether the step has no more work for @topic, because of the deletion of its queue. */
-static bool drop_after_deletion(const struct run *x, const char *topic) {
-        const char *deleted = run_deleted_queue(x);
+static bool drop_after_deletion(const struct attempt *x, const char *topic) {
+        const char *deleted = attempt_deleted_queue(x);
 
         if (!deleted || streq(topic, deleted))
                 return deleted != NULL;
         if (!json_is_true(json_object_get(x->json, "abandoned")) || !topic_name_is_valid(topic) ||
-            state_topic(run_metadata(x), topic))
+            state_topic(attempt_metadata(x), topic))
                 return false;
         trace(x->runner->broker->tracer,
               LOG_NOTICE,
@@ -238,7 +239,7 @@ static bool drop_after_deletion(const struct run *x, const char *topic) {
 }
 
 /* The units are independent, so that a queue that fails holds up no other. A step is charged like one request. */
-static void work_follow_ups(struct run *x, json_t *sends, bool is_first) {
+static void work_follow_ups(struct attempt *x, json_t *sends, bool is_first) {
         json_t *batches = json_object_get(x->json, "batches");
         const size_t n_sends = json_object_size(sends), n = n_sends + json_array_size(batches);
         void *at = json_object_iter(sends);
@@ -247,11 +248,11 @@ static void work_follow_ups(struct run *x, json_t *sends, bool is_first) {
         if (is_first) {
                 if (!json_is_object(sends) || n > STEP_UNITS_MAX)
                         fail_malformed(x, "it has too many queues");
-                else if (is_within_quota(x) && !(x->units = new0(struct run_unit, n + 1)))
+                else if (is_within_quota(x) && !(x->units = new0(struct attempt_unit, n + 1)))
                         fail_no_memory(x);
         }
         for (size_t i = 0; x->units && i < n; i++, at = json_object_iter_next(sends, at)) {
-                struct run_unit *u = x->unit = x->units + i;
+                struct attempt_unit *u = x->unit = x->units + i;
                 uint64_t *done = &x->step->counted.done; /* also by a gateway */
                 const char *topic = at ? json_object_iter_key(at)
                                        : text_of(json_array_get(batches, i - n_sends), "topic");
@@ -278,15 +279,15 @@ static void work_follow_ups(struct run *x, json_t *sends, bool is_first) {
         if (x->n_pending > 0 || x->trouble != TROUBLE_NONE)
                 return;
         if (n_done == n)
-                run_finish(x, /* result= */ NULL, 0, /* next= */ NULL);
+                attempt_finish(x, /* result= */ NULL, 0, /* next= */ NULL);
         else
-                run_fail(x, TROUBLE_IDLE, "an earlier job with the same key has not been sent");
+                attempt_fail(x, TROUBLE_IDLE, "an earlier job with the same key has not been sent");
 }
 
 /* ---- Sending a batch ---- */
 
 /* Notes what drmqctl shows about a batch. Takes @id. */
-static bool describe_batch(struct run *x, char *id, uint64_t total) {
+static bool describe_batch(struct attempt *x, char *id, uint64_t total) {
         struct step *step = x->step;
 
         mem_free(step->id);
@@ -298,7 +299,7 @@ static bool describe_batch(struct run *x, char *id, uint64_t total) {
         return id && step->ranges;
 }
 
-static void pass_part(struct run *x) {
+static void pass_part(struct attempt *x) {
         x->step->n_passed++;
         x->step->stalled_usec = 0;
         x->n_items = 0;
@@ -307,10 +308,10 @@ static void pass_part(struct run *x) {
 }
 
 static void on_piece(struct step_call *c) {
-        struct run *x = c->run;
+        struct attempt *x = c->attempt;
 
         if (c->error == DRMQ_ERROR_NONE && c->state == DRMQ__PROTO__RESULT_STATE__RESULT_PENDING)
-                run_fail(x, TROUBLE_WAITING, "a part is not stored yet");
+                attempt_fail(x, TROUBLE_WAITING, "a part is not stored yet");
         else if (c->body.size > 0 && c->state == DRMQ__PROTO__RESULT_STATE__RESULT_DONE)
                 byte_writer_bytes(&x->part_text, c->body.data, c->body.size);
         if (x->part_text.failed)
@@ -320,21 +321,21 @@ static void on_piece(struct step_call *c) {
 
 static void on_part_sent(struct step_call *c) {
         if (c->has_offset &&
-            plan_add_range(c->run->step->ranges, c->partition, c->offset, c->n_jobs) < 0)
-                fail_no_memory(c->run);
+            plan_add_range(c->attempt->step->ranges, c->partition, c->offset, c->n_jobs) < 0)
+                fail_no_memory(c->attempt);
         else {
-                backlog_on_part_sent(c->run, c->run->part_text.size);
-                pass_part(c->run);
+                backlog_on_part_sent(c->attempt, c->attempt->part_text.size);
+                pass_part(c->attempt);
         }
 }
 
-static void
-send_part(struct run *x, const char *queue, const json_t *jobs, size_t number, uint64_t keep_ms) {
+static void send_part(
+        struct attempt *x, const char *queue, const json_t *jobs, size_t number, uint64_t keep_ms) {
         /* clang-format off */
         json_auto_t *headers = json_pack("{ss so ss}",
                 BATCH_HEADER_ID, x->step->id,
                 RESULT_HEADER_KEEP, json_sprintf("%" PRIu64, keep_ms),
-                RESULT_HEADER_GROUP, run_group(x));
+                RESULT_HEADER_GROUP, attempt_group(x));
         /* clang-format on */
         char key[STEP_KEY_SIZE];
         struct step_jobs j = {
@@ -342,7 +343,7 @@ send_part(struct run *x, const char *queue, const json_t *jobs, size_t number, u
                 .jobs = jobs,
                 .end = json_array_size(jobs),
                 .headers = headers,
-                .group = run_group(x),
+                .group = attempt_group(x),
                 .on_done = on_part_sent,
         };
 
@@ -359,12 +360,12 @@ send_part(struct run *x, const char *queue, const json_t *jobs, size_t number, u
 }
 
 static void
-finish_sending(struct run *x, const char *queue, const json_t *batch, uint64_t keep_ms) {
-        const struct topic_partition *source = run_source(x);
+finish_sending(struct attempt *x, const char *queue, const json_t *batch, uint64_t keep_ms) {
+        const struct topic_partition *source = attempt_source(x);
         _cleanup_(mem_freep) char *text = NULL;
         /* clang-format off */
         json_auto_t *plan = json_pack("{ss ss ss sI sI sO so}",
-                "batch", x->step->id, "queue", queue, "group", run_group(x),
+                "batch", x->step->id, "queue", queue, "group", attempt_group(x),
                 "total", (json_int_t) x->step->total, "keep_ms", (json_int_t) keep_ms, "ranges", x->step->ranges,
                 "watch", json_sprintf(PLACE_FORMAT, source->number, head_next_offset(&x->runner->shard->head, source->id)));
         json_auto_t *watch = json_pack("{sO sO sO* sO*}",
@@ -376,21 +377,21 @@ finish_sending(struct run *x, const char *queue, const json_t *batch, uint64_t k
 
         text = watch ? step_dump(plan) : NULL;
         if (text)
-                run_finish(x, text, RESULT_KEEP_MS_MAX, watch);
+                attempt_finish(x, text, RESULT_KEEP_MS_MAX, watch);
         else
                 fail_no_memory(x);
 }
 
-static void end_batch(struct run *x, const json_t *plan, uint64_t n_succeeded);
+static void end_batch(struct attempt *x, const json_t *plan, uint64_t n_succeeded);
 
 /* I9 */
-static void abandon_batch(struct run *x) {
+static void abandon_batch(struct attempt *x) {
         struct step *step = x->step;
         struct batch_tally *t =
                 tally_find(x->runner->shard->state, step->key.partition_id, step->key.offset);
         /* clang-format off */
         json_auto_t *plan = json_pack("{ss ss ss sI}",
-                "batch", step->id, "queue", run_deleted_queue(x), "group", run_group(x), "total", (json_int_t) step->total);
+                "batch", step->id, "queue", attempt_deleted_queue(x), "group", attempt_group(x), "total", (json_int_t) step->total);
         /* clang-format on */
 
         if (plan)
@@ -405,11 +406,11 @@ static void abandon_batch(struct run *x) {
 
 /* The first pass only reads the parts, so that no job runs unless all can. If one has expired, the jobs that were
  * not sent count as failed. */
-static void work_batch(struct run *x, const json_t *batch, bool is_first) {
+static void work_batch(struct attempt *x, const json_t *batch, bool is_first) {
         const uint64_t keep_ms = number_of(batch, "keep_ms") ?: BATCH_KEEP_MS_DEFAULT;
         const json_t *parts = json_object_get(batch, "parts"),
                      *jobs = json_object_get(batch, "jobs");
-        const struct topic_partition *source = run_source(x);
+        const struct topic_partition *source = attempt_source(x);
         const char *queue = step_origin(source->topic->name);
         const size_t n = json_array_size(parts);
         struct step *step = x->step;
@@ -428,11 +429,11 @@ static void work_batch(struct run *x, const json_t *batch, bool is_first) {
                                     (uint64_t) total))
                         return;
         }
-        if (run_deleted_queue(x)) {
+        if (attempt_deleted_queue(x)) {
                 abandon_batch(x);
                 return;
         }
-        if (is_first && (!rights_allow_send(x, queue, run_group(x)) || !is_within_quota(x)))
+        if (is_first && (!rights_allow_send(x, queue, attempt_group(x)) || !is_within_quota(x)))
                 return;
         while (step->n_passed < 2 * n) {
                 (void) part_parse(json_string_value(json_array_get(parts, step->n_passed % n)),
@@ -445,7 +446,7 @@ static void work_batch(struct run *x, const json_t *batch, bool is_first) {
                                     /* group= */ "",
                                     on_piece);
                 else if (!x->part)
-                        run_parse_part(x);
+                        attempt_parse_part(x);
                 else if (json_array_size(x->part) != part.n_jobs ||
                          step_check_jobs(&k, x->part, 0) < 0) {
                         step->n_passed = SIZE_MAX;
@@ -466,17 +467,17 @@ static void work_batch(struct run *x, const json_t *batch, bool is_first) {
 
 /* ---- Waiting for a batch ---- */
 
-static void count(struct run *x, bool has_succeeded) {
+static void count(struct attempt *x, bool has_succeeded) {
         x->step->counted.done++;
         x->step->counted.succeeded += has_succeeded;
         x->step->stalled_usec = 0;
 }
 
 static void on_job(struct step_call *c) {
-        struct run *x = c->run;
+        struct attempt *x = c->attempt;
 
         if (c->error == DRMQ_ERROR_NONE && c->state == DRMQ__PROTO__RESULT_STATE__RESULT_PENDING) {
-                run_fail(x, TROUBLE_WAITING, "a job has not ended");
+                attempt_fail(x, TROUBLE_WAITING, "a job has not ended");
                 return;
         }
         count(x, c->state == DRMQ__PROTO__RESULT_STATE__RESULT_DONE);
@@ -487,7 +488,7 @@ static void on_job(struct step_call *c) {
         x->neighbors_partition = c->partition;
 }
 
-static bool is_known_to_have_result(const struct run *x, struct job_query job) {
+static bool is_known_to_have_result(const struct attempt *x, struct job_query job) {
         for (size_t at = 0;
              job.partition == x->neighbors_partition && at + sizeof(le64_t) <= x->neighbors.size;
              at += sizeof(le64_t))
@@ -498,7 +499,7 @@ static bool is_known_to_have_result(const struct run *x, struct job_query job) {
 
 /* For a batch without a tally: a gateway has sent it, it has come through a mirror, or it spans shards. If jobs have
  * failed, it is counted a second time, because they may have been retried since. Returns true at the end. */
-static bool count_by_lookups(struct run *x, const json_t *plan, const struct topic *queue) {
+static bool count_by_lookups(struct attempt *x, const json_t *plan, const struct topic *queue) {
         struct step *step = x->step;
         struct job_query job;
 
@@ -506,7 +507,7 @@ static bool count_by_lookups(struct run *x, const json_t *plan, const struct top
                 if (step->counted.done < step->total &&
                     plan_list(plan, step->counted.done, /* as_ranges= */ false, &job, 1) > 0) {
                         if (!is_known_to_have_result(x, job)) {
-                                send_lookup(x, queue, job, run_group(x), on_job);
+                                send_lookup(x, queue, job, attempt_group(x), on_job);
                                 return false;
                         }
                         count(x, /* has_succeeded= */ true);
@@ -522,16 +523,16 @@ static bool count_by_lookups(struct run *x, const json_t *plan, const struct top
 }
 
 /* I2 */
-static void end_batch(struct run *x, const json_t *plan, uint64_t n_succeeded) {
+static void end_batch(struct attempt *x, const json_t *plan, uint64_t n_succeeded) {
         json_auto_t *summary = plan_summary(
                 plan, &(struct memo){ .succeeded = n_succeeded }, 0, /* has_ended= */ true);
         const bool has_failed = n_succeeded < x->step->total;
-        const char *deleted = run_deleted_queue(x);
+        const char *deleted = attempt_deleted_queue(x);
         json_t *callback = json_object_get(json_object_get(x->json, "batch") ?: x->json,
                                            has_failed ? "on_failure" : "then");
         /* A restore may have renamed the queue. */
         _cleanup_(mem_freep) char *text =
-                json_object_set_new(summary, "queue", json_string(deleted ?: run_queue(x))) >= 0
+                json_object_set_new(summary, "queue", json_string(deleted ?: attempt_queue(x))) >= 0
                         ? step_dump(summary)
                         : NULL;
         /* If the batch is restored and succeeds, that callback must not look like a repetition of this one. A step
@@ -558,16 +559,16 @@ static void end_batch(struct run *x, const json_t *plan, uint64_t n_succeeded) {
         if (!text || strlen(text) > RESULT_BYTES_MAX || (json_is_object(callback) && !next))
                 fail_malformed(x, "its plan or its callback is incomplete");
         else
-                run_finish(x,
-                           text,
-                           MIN(number_of(plan, "keep_ms") ?: BATCH_KEEP_MS_DEFAULT,
-                               RESULT_KEEP_MS_MAX),
-                           next);
+                attempt_finish(x,
+                               text,
+                               MIN(number_of(plan, "keep_ms") ?: BATCH_KEEP_MS_DEFAULT,
+                                   RESULT_KEEP_MS_MAX),
+                               next);
 }
 
-static void work_watch(struct run *x, const json_t *plan, bool is_first) {
+static void work_watch(struct attempt *x, const json_t *plan, bool is_first) {
         const struct topic *queue =
-                state_topic(run_metadata(x), step_origin(run_source(x)->topic->name));
+                state_topic(attempt_metadata(x), step_origin(attempt_source(x)->topic->name));
         const struct state *state = x->runner->shard->state;
         struct step *step = x->step;
         struct batch_tally *t = tally_find(state, step->key.partition_id, step->key.offset);
@@ -579,15 +580,15 @@ static void work_watch(struct run *x, const json_t *plan, bool is_first) {
                                     MIN(number_of(plan, "total"), (uint64_t) BATCH_JOBS_MAX)))
                         return;
         }
-        if (run_deleted_queue(x))
+        if (attempt_deleted_queue(x))
                 abandon_batch(x);
         else if (t && t->total == step->total) {
                 if (tally_has_ended(state, t, steps_expiry_ms(x->runner->shard)))
                         end_batch(x, plan, tally_n_succeeded(t));
                 else
-                        run_fail(x, TROUBLE_IDLE, "a job has not ended");
+                        attempt_fail(x, TROUBLE_IDLE, "a job has not ended");
         } else if (!queue)
-                run_fail(x, TROUBLE_LASTING, "its queue does not exist");
+                attempt_fail(x, TROUBLE_LASTING, "its queue does not exist");
         else if (count_by_lookups(x, plan, queue))
                 end_batch(x, plan, step->n_succeeded);
 }
@@ -610,7 +611,7 @@ static void load_memo(struct step *step, const struct group *g) {
 }
 
 /* Returns false if the step is not to be worked on. */
-static bool begin(struct run *x) {
+static bool begin(struct attempt *x) {
         struct step *step = x->step;
         const struct state *s = x->runner->shard->state;
         const struct partition *p = state_partition(s, step->key.partition_id);
@@ -621,29 +622,29 @@ static bool begin(struct run *x) {
         /* A gateway, or the leader of a mirror's source, may have finished it. */
         if (!x->text || (g && job_is_finished(g, step->key.offset)) ||
             (cancelled && offsets_has(cancelled, step->key.offset))) {
-                run_finish(x, /* result= */ NULL, 0, /* next= */ NULL);
+                attempt_finish(x, /* result= */ NULL, 0, /* next= */ NULL);
                 return false;
         }
         if (g && group_lease(g, step->key.offset)) {
-                run_fail(x, TROUBLE_PASSING, "a gateway still holds it");
+                attempt_fail(x, TROUBLE_PASSING, "a gateway still holds it");
                 return false;
         }
         if (!step->group) {
-                step->group = mem_strdup(run_group(x));
+                step->group = mem_strdup(attempt_group(x));
                 step->time_ms = x->time_ms;
                 if (g)
                         load_memo(step, g);
         }
         if (x->text[0] == STEP_PART_MARK && strlen(x->text + 1) <= RESULT_BYTES_MAX)
-                run_finish(x, x->text + 1, BATCH_KEEP_MS_DEFAULT, /* next= */ NULL);
-        else if (!text_of(x->json, "id") || !run_group(x)[0])
+                attempt_finish(x, x->text + 1, BATCH_KEEP_MS_DEFAULT, /* next= */ NULL);
+        else if (!text_of(x->json, "id") || !attempt_group(x)[0])
                 fail_malformed(x, "it has no id or no group");
         else
                 return rights_begin(x);
         return false;
 }
 
-void run_work(struct run *x) {
+void attempt_work(struct attempt *x) {
         json_t *sends = json_object_get(x->json, "sends"),
                *batch = json_object_get(x->json, "batch"), *plan = json_object_get(x->json, "plan");
         const bool is_first = !x->has_begun;

@@ -4,7 +4,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
-#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/retry-order.h"
 #include "state/groups/group-internal.h"
 #include "state/groups/dispatch/parked.h"
 #include "state/groups/dispatch/turns.h"

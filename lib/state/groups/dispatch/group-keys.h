@@ -24,7 +24,7 @@
  *  I1  An unfinished offset below the group's next offset is either unread or admitted, unless its own delay
  *      has not passed. Then it is neither, except in an exact FIFO queue (I5 of queues.h).
  *  I2  An admitted offset is "leasable" if and only if it has a place, and is ready or in a waiting run that
- *      is ready. Retries are left out, because they have an order of their own (state/groups/dispatch/fairness.h).
+ *      is ready. Retries are left out, because they have an order of their own (state/groups/dispatch/retry-order.h).
  *  I3  Nothing is leased while an unread message is leased. That happens only after the limit is turned on.
  *  I4  The admitted offsets and their hashes determine everything else, so a checkpoint stores only those.
  *  I5  A parked message is admitted and blocked. Its key has queued messages of its level, all with lower offsets.

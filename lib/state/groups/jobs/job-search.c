@@ -4,7 +4,7 @@
 #include "state/groups/jobs/jobs.h"
 
 #include "state/groups/dead-letter.h"
-#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/retry-order.h"
 #include "state/groups/group-internal.h"
 #include "state/groups/jobs/jobs-moved.h"
 #include "state/groups/leases/snoozes.h"

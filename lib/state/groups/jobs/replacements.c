@@ -358,7 +358,7 @@ int replacements_on_settled(struct group *g, uint64_t first, uint64_t last) {
 }
 
 /* A stream of sends would keep a job at the end of a backlog. It therefore takes its turn as a retry does
- * (state/groups/dispatch/fairness.h). A limit per key forbids that. */
+ * (state/groups/dispatch/retry-order.h). A limit per key forbids that. */
 static int promote(struct state *s, const struct partition *p, const struct replacement *item) {
         int r = 0;
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/groups/positions/group-progress.h"
 
-#include "state/groups/dispatch/fairness.h"
+#include "state/groups/dispatch/retry-order.h"
 #include "state/groups/group-internal.h"
 #include "state/groups/leases/snoozes.h"
 #include "state/state.h"

@@ -21,7 +21,7 @@
 #define STUCK_ATTEMPT 3u
 #define COUNT_JOBS 4096u
 
-struct run {
+struct round_context {
         struct round *round;
         drmq_client *client;
         usec_t until_usec, extended_usec;
@@ -72,8 +72,11 @@ int step_look_up(drmq_client *c,
 
 /* ---- Ending a lease. If that fails, the lease runs out (I1). ---- */
 
-static void
-nack(struct run *x, struct step *s, usec_t delay_usec, const char *mark, const char *why) {
+static void nack(struct round_context *x,
+                 struct step *s,
+                 usec_t delay_usec,
+                 const char *mark,
+                 const char *why) {
         char reason[STEP_PROBLEM_SIZE];
 
         (void) snprintf(reason,
@@ -88,18 +91,18 @@ nack(struct run *x, struct step *s, usec_t delay_usec, const char *mark, const c
         s->is_settled = true;
 }
 
-static void retry(struct run *x, struct step *s, usec_t delay_usec, const char *why) {
+static void retry(struct round_context *x, struct step *s, usec_t delay_usec, const char *why) {
         nack(x, s, delay_usec, ": ", why);
 }
 
-static void release(struct run *x, struct step *s) {
+static void release(struct round_context *x, struct step *s) {
         (void) drmq_receipts_settle(
                 x->client, DRMQ_OUTCOME_RELEASE, &s->receipt, 1, 0, &s->settling);
         s->is_settled = true;
 }
 
 /* Records the client's last error. */
-static void note_problem(struct run *x, const struct step *s) {
+static void note_problem(struct round_context *x, const struct step *s) {
         (void) snprintf(x->round->problem,
                         sizeof(x->round->problem),
                         "Follow-up jobs or a batch are waiting (job %" PRIu32 ":%" PRIu64
@@ -111,7 +114,7 @@ static void note_problem(struct run *x, const struct step *s) {
 }
 
 /* I3 */
-static void fail(struct run *x, struct step *s, const char *why) {
+static void fail(struct round_context *x, struct step *s, const char *why) {
         nack(x,
              s,
              MIN(s->attempt * USEC_PER_SEC, RETRY_USEC_MAX),
@@ -119,7 +122,7 @@ static void fail(struct run *x, struct step *s, const char *why) {
              why);
 }
 
-static int complete(struct run *x, struct step *s, const char *value, uint64_t keep_ms) {
+static int complete(struct round_context *x, struct step *s, const char *value, uint64_t keep_ms) {
         const int r =
                 value ? operation_complete(x->client,
                                            &s->receipt,
@@ -134,7 +137,7 @@ static int complete(struct run *x, struct step *s, const char *value, uint64_t k
 }
 
 /* Acknowledges the steps that are done and have no result, with one request. */
-static void ack_finished(struct run *x) {
+static void ack_finished(struct round_context *x) {
         struct drmq_receipt receipts[DRMQ_RECEIPTS_MAX];
         struct step *last = NULL;
         size_t n = 0;
@@ -151,7 +154,7 @@ static void ack_finished(struct run *x) {
 }
 
 /* Extends the leases of the round during long work. */
-static void keep_leases(struct run *x) {
+static void keep_leases(struct round_context *x) {
         struct drmq_receipt receipts[DRMQ_RECEIPTS_MAX];
         drmq_operation *op = NULL;
         size_t n = 0;
@@ -169,7 +172,7 @@ static void keep_leases(struct run *x) {
 
 /* ---- Sending ---- */
 
-static int malformed(struct run *x, const char *problem) {
+static int malformed(struct round_context *x, const char *problem) {
         client_say(x->client, "the step is malformed, or needs a newer gateway: %s", problem);
         return -EBADMSG;
 }
@@ -182,7 +185,7 @@ key_of(const struct step *s, const char *kind, size_t number, char key[static KE
 }
 
 /* I2. It also creates the queue, in case that was deleted meanwhile. */
-static int admit(struct run *x, const struct step *s, const char *topic) {
+static int admit(struct round_context *x, const struct step *s, const char *topic) {
         char word[TOPIC_NAME_MAX + 3];
         int r;
 
@@ -198,7 +201,8 @@ static int admit(struct run *x, const struct step *s, const char *topic) {
         return r;
 }
 
-static int admit_all(struct run *x, const struct step *s, const struct step_topics *topics) {
+static int
+admit_all(struct round_context *x, const struct step *s, const struct step_topics *topics) {
         int r = 0;
 
         for (size_t i = 0; r >= 0 && i < topics->n; i++)
@@ -267,7 +271,7 @@ static int outgoing_init(
 }
 
 /* Starts to send checked jobs under @key. */
-static int send_once(struct run *x,
+static int send_once(struct round_context *x,
                      const char *key,
                      const char *topic,
                      const json_t *jobs,
@@ -282,7 +286,7 @@ static int send_once(struct run *x,
                 x->client, key, DRMQ_PARTITIONER_MURMUR2, o.messages, o.priorities, o.n, ret);
 }
 
-static int append(struct run *x,
+static int append(struct round_context *x,
                   const char *group,
                   const char *topic,
                   const char *key,
@@ -304,8 +308,11 @@ static drmq_operation **add_sending(struct step *s, unsigned unit) {
 }
 
 /* A job with an id is sent by itself, and the id makes that safe to repeat. */
-static int
-start_jobs(struct run *x, struct step *s, unsigned unit, const char *topic, const json_t *jobs) {
+static int start_jobs(struct round_context *x,
+                      struct step *s,
+                      unsigned unit,
+                      const char *topic,
+                      const json_t *jobs) {
         _cleanup_(outgoing_done) struct outgoing o = {};
         struct step_check k = {};
         char key[KEY_SIZE];
@@ -347,7 +354,7 @@ start_jobs(struct run *x, struct step *s, unsigned unit, const char *topic, cons
 }
 
 /* Passes a batch on to the steps of its own queue. */
-static int forward_batch(struct run *x, struct step *s, unsigned unit, json_t *batch) {
+static int forward_batch(struct round_context *x, struct step *s, unsigned unit, json_t *batch) {
         json_auto_t *copy = json_copy(batch), *step = NULL;
         struct step_topics topics = {};
         struct step_check k = { .topics = &topics };
@@ -372,7 +379,7 @@ static int forward_batch(struct run *x, struct step *s, unsigned unit, json_t *b
                       &place);
 }
 
-static void note_unit(struct run *x, struct step *s, unsigned unit, int r) {
+static void note_unit(struct round_context *x, struct step *s, unsigned unit, int r) {
         if (r >= 0)
                 return;
         s->failed_units |= UINT64_C(1) << unit;
@@ -382,7 +389,7 @@ static void note_unit(struct run *x, struct step *s, unsigned unit, int r) {
 }
 
 /* The units are independent, so that a queue that fails holds up no other. */
-static int start_follow_ups(struct run *x, struct step *s) {
+static int start_follow_ups(struct round_context *x, struct step *s) {
         json_t *sends = json_object_get(s->json, "sends"),
                *batches = json_object_get(s->json, "batches"), *item;
         unsigned unit = 0;
@@ -405,7 +412,7 @@ static int start_follow_ups(struct run *x, struct step *s) {
         return 0;
 }
 
-static void finish_follow_ups(struct run *x, struct step *s) {
+static void finish_follow_ups(struct round_context *x, struct step *s) {
         for (const struct sending *g = s->sendings; g < s->sendings + s->n_sendings; g++) {
                 if (g->op)
                         note_unit(x, s, g->unit, drmq_operation_wait(g->op));
@@ -421,7 +428,7 @@ static void finish_follow_ups(struct run *x, struct step *s) {
 /* ---- Batches ---- */
 
 /* Return: 0; -EINPROGRESS it is not stored yet; -ENODATA it has expired, or never existed; an error of libdrmq. */
-static int load_part(struct run *x, const struct part *part, json_t **ret) {
+static int load_part(struct round_context *x, const struct part *part, json_t **ret) {
         _cleanup_(mem_freep) char *text = NULL;
         struct step_check k = {};
 
@@ -444,7 +451,7 @@ static int load_part(struct run *x, const struct part *part, json_t **ret) {
                        : -ENODATA;
 }
 
-static int send_part(struct run *x,
+static int send_part(struct round_context *x,
                      struct step *s,
                      size_t number,
                      const json_t *jobs,
@@ -473,8 +480,11 @@ static int send_part(struct run *x,
 }
 
 /* The first pass only reads the parts, so that no job runs unless all can. Return: as load_part(). */
-static int
-send_parts(struct run *x, struct step *s, const json_t *batch, json_t *headers, json_t *ranges) {
+static int send_parts(struct round_context *x,
+                      struct step *s,
+                      const json_t *batch,
+                      json_t *headers,
+                      json_t *ranges) {
         const json_t *parts = json_object_get(batch, "parts");
         const size_t n = json_array_size(parts);
 
@@ -494,7 +504,7 @@ send_parts(struct run *x, struct step *s, const json_t *batch, json_t *headers, 
         return send_part(x, s, n, json_object_get(batch, "jobs"), headers, ranges);
 }
 
-static int start_batch(struct run *x, struct step *s, const json_t *batch) {
+static int start_batch(struct round_context *x, struct step *s, const json_t *batch) {
         const uint64_t keep_ms = number_of(batch, "keep_ms") ?: BATCH_KEEP_MS_DEFAULT;
         const char *group = x->round->group, *topic = x->round->topic;
         json_auto_t *headers = NULL, *plan = NULL, *watch = NULL;
@@ -574,7 +584,7 @@ static bool count_job(size_t i, const struct job_report *report, void *userdata)
 
 /* Adds the next jobs to the memo, up to the first one that has not ended. Return: 0 none are left; 1 there may be
  * more; -EINPROGRESS one has not ended; an error of libdrmq. */
-static int count_jobs(struct run *x, const json_t *plan, struct memo *memo) {
+static int count_jobs(struct round_context *x, const json_t *plan, struct memo *memo) {
         struct count k = { .until_usec = x->until_usec };
         int r;
 
@@ -590,7 +600,8 @@ static int count_jobs(struct run *x, const json_t *plan, struct memo *memo) {
         return k.n == COUNT_JOBS;
 }
 
-static int send_callback(struct run *x, struct step *s, json_t *job, const char *summary) {
+static int
+send_callback(struct round_context *x, struct step *s, json_t *job, const char *summary) {
         json_auto_t *jobs = json_pack("[O]", job),
                     *headers = json_pack("{ss}", BATCH_HEADER_SUMMARY, summary);
         struct step_topics topics = {};
@@ -619,7 +630,7 @@ static int send_callback(struct run *x, struct step *s, json_t *job, const char 
 }
 
 /* The memo keeps the count, so that each job is looked up about once. */
-static int watch_batch(struct run *x, struct step *s, const json_t *plan) {
+static int watch_batch(struct round_context *x, struct step *s, const json_t *plan) {
         const usec_t age_usec =
                 (usec_t) MAX(now_wall_ms() - s->time_ms, (int64_t) 0) * USEC_PER_MSEC;
         _cleanup_(mem_freep) char *text = NULL;
@@ -652,7 +663,7 @@ static int watch_batch(struct run *x, struct step *s, const json_t *plan) {
 /* ---- Rounds ---- */
 
 /* Returns false if the lease has ended instead, in a way that keeps the memo. */
-static bool load_memo(struct run *x, struct step *s) {
+static bool load_memo(struct round_context *x, struct step *s) {
         _cleanup_(mem_freep) char *reason = NULL;
         const int r = s->attempt > 1 ? step_look_up(x->client, x->round->topic, &s->place, &reason)
                                      : RESULT_PENDING;
@@ -667,7 +678,7 @@ static bool load_memo(struct run *x, struct step *s) {
 }
 
 /* The quick work, which all steps of the round do at the same time. */
-static int begin_step(struct run *x, struct step *s) {
+static int begin_step(struct round_context *x, struct step *s) {
         if (s->is_foreign)
                 return 0;
         if (s->value[0] == STEP_PART_MARK)
@@ -678,7 +689,7 @@ static int begin_step(struct run *x, struct step *s) {
         return json_object_get(s->json, "sends") && load_memo(x, s) ? start_follow_ups(x, s) : 0;
 }
 
-static int continue_step(struct run *x, struct step *s) {
+static int continue_step(struct round_context *x, struct step *s) {
         const json_t *batch = json_object_get(s->json, "batch"),
                      *plan = json_object_get(s->json, "plan");
 
@@ -689,14 +700,14 @@ static int continue_step(struct run *x, struct step *s) {
         return load_memo(x, s) ? watch_batch(x, s, plan) : 0;
 }
 
-static void check(struct run *x, struct step *s, int r) {
+static void check(struct round_context *x, struct step *s, int r) {
         if (r >= 0)
                 return;
         note_problem(x, s);
         fail(x, s, drmq_client_error(x->client));
 }
 
-static void await_settling(struct run *x) {
+static void await_settling(struct round_context *x) {
         for (struct step *s = x->round->steps; s < x->round->steps + x->round->n; s++) {
                 if (s->settling && drmq_operation_wait(s->settling) < 0)
                         note_problem(x, s);
@@ -706,7 +717,7 @@ static void await_settling(struct run *x) {
 
 void round_run(struct round *round, drmq_client *c) {
         json_auto_t *queues = json_object();
-        struct run x = {
+        struct round_context x = {
                 .round = round, .client = c, .extended_usec = now_monotonic_usec(), .queues = queues
         };
         struct step *const end = round->steps + round->n;

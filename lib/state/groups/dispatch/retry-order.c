@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The invariants are those of fairness.h. */
-#include "state/groups/dispatch/fairness.h"
+/* The invariants are those of retry-order.h. */
+#include "state/groups/dispatch/retry-order.h"
 
 #include "state/groups/group-internal.h"
 #include "state/groups/timer-clock.h"
@@ -10,12 +10,12 @@
 #define TICK_RUNS_MAX UINT64_C(2048)
 #define TICK_RELEASES_MAX UINT64_C(8192)
 
-void fairness_write(struct byte_writer *w) {
+void retry_order_write(struct byte_writer *w) {
         byte_writer_uleb(w, 0);
         byte_writer_u8(w, GROUP_OP_FAIR);
 }
 
-int fairness_apply(struct state *s, _unused_ struct operation *op) {
+int retry_order_apply(struct state *s, _unused_ struct operation *op) {
         s->groups.is_fair = true;
         return GROUP_DONE;
 }
@@ -71,11 +71,11 @@ int group_apply_tick(struct state *s, _unused_ struct operation *op) {
 
 /* ---- Checkpoint ---- */
 
-bool fairness_is_used(const struct state *s) {
+bool retry_order_is_used(const struct state *s) {
         return s->groups.is_fair;
 }
 
-void fairness_encode(const struct state *s, struct byte_writer *w) {
+void retry_order_encode(const struct state *s, struct byte_writer *w) {
         static const uint32_t none[PRIORITY_LEVELS];
 
         MAP_FOREACH(&s->groups.by_id, n) {
@@ -90,7 +90,7 @@ void fairness_encode(const struct state *s, struct byte_writer *w) {
         byte_writer_uleb(w, 0);
 }
 
-int fairness_decode(struct state *s, struct byte_reader *b) {
+int retry_order_decode(struct state *s, struct byte_reader *b) {
         s->groups.is_fair = true;
         for (uint64_t id; (id = byte_reader_uleb(b)) != 0;) {
                 struct group *g = groups_find_id(&s->groups, id);
