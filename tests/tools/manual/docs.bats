@@ -74,7 +74,7 @@ END
 }
 
 @test "the index lists every page, and the newcomer's path has fewer than 5,000 words" {
-        for page in docs/*.md; do
+        for page in docs/*.md docs/jobs/*.md; do
                 [ "$page" = docs/README.md ] || grep -qF "(${page#docs/})" docs/README.md || { echo "$page is missing" >&2 && return 1; }
         done
         [ "$(guides | head -n 3 | xargs cat README.md | wc -w)" -lt 5000 ]
