@@ -4,6 +4,7 @@
 import contextlib
 import copy
 import functools
+import inspect
 import json
 import os
 import sys
@@ -210,7 +211,8 @@ class Task(Generic[P, R]):
 
     async def send_async(self, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
         """Like `send`. Cancelling it ends the retries, but a request that is under way may still store the job."""
-        if _outbox.is_async(connection := self._options.get("connection")) and not self.app._before_send:
+        connection = self._options.get("connection")
+        if _outbox.is_async(connection) and not any(map(inspect.iscoroutinefunction, self.app._before_send)):
             sent, statements = self._rows([self._data(args, kwargs)])
             await _outbox.insert_async(connection, self.queue, statements)
             return sent[0]
@@ -392,12 +394,15 @@ class Task(Generic[P, R]):
         ids, statements = _outbox.prepare(queue, self.name, new, id)
         return self.app._in_outbox(replace(self.job("0:0"), _task=self.name), new, ids), statements
 
+    def _call_hook(self, hook: Callable[[], object]) -> object:
+        return hook()
+
     def _send_options(self) -> dict[str, Any]:
         if Capturing.gateway:
             Capturing.gateway._apps[self.name] = self.app
         headers = dict(self._options.get("headers", {}))
         for hook in self.app._before_send:
-            _loop.finish_in_sender(hook(self.name, headers))
+            _loop.finish_in_sender(self._call_hook(functools.partial(hook, self.name, headers)))
         return {name: value for name, value in self._options.items() if name != "connection"} | {"headers": headers}
 
     def _send(self, jobs: list[dict[str, Any]]) -> list[SentTask[R]]:
@@ -609,9 +614,13 @@ class App:
 
     def worker(
         self, *queues: str, concurrency: int = 1, lease: Duration = 30, prefetch: int = 8000,
-        stop_timeout: Duration | None = 25,
+        stop_timeout: Duration | None = 25, shared_loop: bool = False,
     ) -> Worker:
-        """Returns a worker that runs tasks in threads of this process, mainly for tests. Otherwise use drmq-tasks."""
+        """Returns a worker that runs tasks in threads of this process, mainly for tests. Otherwise use drmq-tasks.
+
+        Each thread has its own event loop. With `shared_loop`, or if the app has hooks for processes, all use one,
+        which in `run_async` is the caller's.
+        """
         for name in queues or {name for task in self.tasks.values() for name in self._queues_of(task)}:
             if name in self._known_queues():
                 self.queue(name)._serve()  # a send can come before the worker's thread has started
@@ -619,6 +628,7 @@ class App:
         worker = TaskWorker(source, self._run, self._policy, concurrency, lease, prefetch, stop_timeout)
         worker._forwarder = Forwarder(self._outbox, self.queue) if self._outbox else None
         worker._schedules, worker._process_hooks = self._schedules, self._process_hooks
+        worker._shares_loop = shared_loop
         return worker
 
     def _queues_of(self, task: Task[..., Any]) -> list[str]:
@@ -753,10 +763,13 @@ class TaskWorker(Worker):
     _forwarder: Forwarder | None
     _schedules: Schedules
     _process_hooks: _hooks.ProcessHooks
+    _shares_loop: bool
 
     def _supervise(self) -> None:
-        if not self._loop and (self._concurrency > 1 or self._process_hooks.on_start or self._process_hooks.on_stop):
-            _loop.own_loop().move_to_background()  # all threads and the hooks must share one loop
+        if not (self._shares_loop or self._process_hooks.on_start or self._process_hooks.on_stop):
+            self._loop = None  # a coroutine that blocks must hold up neither other jobs nor the caller of run_async
+        elif not self._loop:
+            _loop.own_loop().move_to_background()
             self._loop = _loop.own_loop().loop
         _loop.this_thread.borrowed = self._loop
         super()._supervise()

@@ -25,6 +25,7 @@ from ._job import Job, Policy, UnknownTask, current_job
 from ._leases import Source
 from ._log import log
 from ._queue import Capturing, JobInfo, NewJob, Queue, SentJob
+from ._soft_timeout import limited
 from ._values import decode_result, decode_text, encode, limits_of, milliseconds
 
 db, transaction, timezone, caching, loading, conf, checks = (
@@ -115,6 +116,13 @@ class TransactionalQueue(Queue):
         return list(self._app._in_outbox(sent, new, ids))
 
 
+class Sender(_app.Task[..., Any]):
+    """Sends a task of Django. Its before_send hooks may read the request's connection, for example for a tenant."""
+
+    def _call_hook(self, hook: Callable[[], object]) -> object:
+        return with_orm(lambda: hook())  # sync_to_async would reject an async hook
+
+
 class DjangoApp(_app.App):
     """Its tasks are imported by name when their first job arrives."""
 
@@ -201,7 +209,8 @@ class DjangoApp(_app.App):
             def run(*args: Any, **kwargs: Any) -> object:
                 return self._backend._run(task, current_job(), list(args), kwargs)
 
-            self.tasks[name] = _app.Task(self, run, name, task.queue_name, self._policy, {})
+            policy = self._policy._replace(soft_timeout_ms=None)  # Backend._run knows whether the task is async
+            self.tasks[name] = _app.Task(self, run, name, task.queue_name, policy, {})
         return super()._find(name)
 
 
@@ -267,7 +276,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             "delay": task.run_after and max(0, (task.run_after - now).total_seconds()), "keep_result": self._keep,
             "headers": {ENQUEUED_HEADER: now.isoformat()} | ({ID_HEADER: id} if id else {}), "connection": False,
         }
-        return _app.Task(self.app, task.func, task.module_path, task.queue_name, self.app._policy, options)
+        return Sender(self.app, task.func, task.module_path, task.queue_name, self.app._policy, options)
 
     def _follows_commit(self, task: Any) -> bool:
         return not hasattr(task, "enqueue_on_commit") or self._get_enqueue_on_commit_for_task(task)  # 0.9
@@ -343,10 +352,11 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         signals.task_started.send(type(self), task_result=result)
         try:
             given = [base.TaskContext(task_result=result), *args] if task.takes_context else args
+            soft_ms = self.app._policy.soft_timeout_ms
             if inspect.iscoroutinefunction(task.func):  # so that a cancellation reaches it
-                value = _loop.finish_handler(task.acall(*given, **kwargs), job)
+                value = _loop.finish_handler(limited(task.acall, soft_ms)(*given, **kwargs), job)
             else:
-                value = task.call(*given, **kwargs)
+                value = limited(task.call, soft_ms)(*given, **kwargs)
             try:
                 return self._succeed(result, normalize_json(value), len(job._message["value"]) <= ARGUMENT_BYTES_MAX)
             except Exception as error:  # a further attempt would repeat a task that has finished

@@ -17,9 +17,9 @@ WORKERS = {
     "serial": ["-m", "drmq", "async_app", "--processes", "1"],
     "concurrent": ["-m", "drmq", "async_app", "--processes", "1", "--concurrency", "2"],
     "thread": ["-c", "from async_app import *; app.worker().run()"],
-    "threads": ["-c", "from async_app import *; app.worker(concurrency=2).run()"],
+    "threads": ["-c", "from async_app import *; app.worker(concurrency=2, shared_loop=True).run()"],
     "run_async": ["-c", "from async_app import *; run = asyncio.new_event_loop().run_until_complete\n"
-                  "run(use_connection()); run(app.worker(concurrency=2).run_async())"],
+                  "run(use_connection()); run(app.worker(concurrency=2, shared_loop=True).run_async())"],
 }
 
 
@@ -50,6 +50,29 @@ def test_hooks_and_handlers_share_a_loop_and_a_context(
     if importlib.util.find_spec("django"):
         plain.send("import Django").result(WAIT)
         run_cases()
+
+
+@pytest.mark.usefixtures("drmq_node")
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_coroutine_that_blocks_holds_up_only_its_thread(is_async: bool) -> None:
+    app, barrier = drmq.App(), threading.Barrier(3, timeout=WAIT)
+
+    @app.task(attempts=1)
+    async def meet(_: int) -> None:
+        barrier.wait()
+
+    async def main() -> None:
+        running = asyncio.create_task(worker.run_async() if is_async else asyncio.to_thread(worker.run))
+        try:
+            await asyncio.to_thread(until, lambda: barrier.n_waiting == 2)
+            barrier.wait()
+        finally:
+            worker.stop()
+            await running
+
+    worker = app.worker(concurrency=2)
+    meet.send_many([1, 2])
+    asyncio.run(main())
 
 
 def test_every_kind_of_send_awaits_its_hook(drmq_capture: Capture) -> None:

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Django's tasks, for the option on_dead."""
+"""Django's tasks, for the options on_dead and soft_timeout."""
+import asyncio
 import importlib
+import queue
 
 import drmq.django
 
@@ -19,3 +21,19 @@ def export(how):
 @task
 def other(how):
     exports.fail(how)
+
+
+@task
+def hang():
+    try:
+        queue.SimpleQueue().get()
+    except drmq.SoftTimeout:
+        return "caught"
+
+
+@task
+async def hang_async():
+    try:
+        await asyncio.Future()
+    except drmq.SoftTimeout:
+        return "caught"

@@ -209,6 +209,16 @@ def test_the_checks_warn_of_tasks_that_can_be_lost_or_outlive_a_rollback(site, m
     assert (ids("postgres"), ids("all_sqlite")) == (["drmq.W004"], ["drmq.W005"])
 
 
+def test_aenqueue_runs_plain_hooks_in_the_thread_of_the_orm(site, drmq_node, monkeypatch):
+    async def on_loop(*_):
+        seen.append("awaited")
+
+    seen, hooks = [], [lambda *_: seen.append(threading.current_thread()), on_loop]
+    monkeypatch.setattr(site.api.task_backends["default"].app, "_before_send", hooks)
+    async_to_sync(site.double.aenqueue)(1)
+    assert seen == [threading.current_thread(), "awaited"]
+
+
 def test_async_calls_leave_the_thread_of_the_orm_free_during_an_outage(site, drmq_node, monkeypatch):
     async def main():
         result = await site.double.aenqueue(1)
