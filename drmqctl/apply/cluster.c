@@ -215,14 +215,28 @@ static int read_groups(struct plan *p) {
         return r;
 }
 
+/* The job libraries name such a schedule APP.TASK, and put APP into a header. */
+static bool is_defined_in_code(const struct drmq_schedule *s) {
+        const size_t n = strcspn(s->name, ".");
+
+        for (size_t i = 0; n > 0 && s->name[n] && i < s->n_headers; i++) {
+                const struct drmq_header *h = s->headers + i;
+
+                if (streq(h->name, "x-drmq-app") && h->value_size == n &&
+                    memcmp(h->value, s->name, n) == 0)
+                        return true;
+        }
+        return false;
+}
+
 static void add_schedule(struct plan *p, const struct drmq_schedule_info *info, bool no_overlap) {
         const struct drmq_schedule *s = &info->schedule;
         const struct item *owner = items_find(&p->present, KIND_USER, info->owner, KEY_SECTION);
         const struct item *topic = items_find(&p->present, KIND_TOPIC, s->topic, KEY_SECTION);
         const bool is_listed =
                 p->wanted && items_find(p->wanted, KIND_SCHEDULE, s->name, KEY_SECTION);
-        struct item *x =
-                FOREIGN_SECTION(p, KIND_SCHEDULE, s->name, topic && topic->is_mirror && !is_listed);
+        const bool is_foreign = (topic && topic->is_mirror) || is_defined_in_code(s);
+        struct item *x = FOREIGN_SECTION(p, KIND_SCHEDULE, s->name, is_foreign && !is_listed);
 
         (void) ADD(p, x, KEY_TOPIC, .data = s->topic);
         (void) ADD(p,

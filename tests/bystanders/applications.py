@@ -424,6 +424,12 @@ def node_tasks(app):
               "--processes", 1, "--concurrency", 4, **worker, reports=False)
 
 
+@bystander(period=2, baseline=1)
+def async_app(app):
+    app.start_python("async_app.py", **library(app, "producer"))
+    app.start(sys.executable, "-m", "drmq", "async_app", "--processes", 1, **library(app, "consumer"), reports=False)
+
+
 @bystander(period=2)
 def on_dead(app):
     app.start_python("on_dead.py", **library(app, "producer"))

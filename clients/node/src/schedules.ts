@@ -62,18 +62,29 @@ export async function reconcile({ app, wanted }: Schedules, client: Client, prun
     isComplete = false;
   };
 
+  /** A schedule cannot change its queue. A temporary copy proves the new definition, and runs if a move fails. */
   async function store({ name, queue, data, options }: Wanted): Promise<void> {
-    const old = stored.find((row) => row.name === name);
+    const copy = `${app}.moving-${createHash("sha256").update(`${name}/${queue}`).digest("hex").slice(0, 8)}`;
+    const oldCopy = stored.find((row) => row.name === copy);
+    const old = stored.find((row) => row.name === name) ?? oldCopy;
     if (old && !owns(old) && old.value !== encode(data)) throw new DrmqError(`The name is used by another schedule, of queue ${old.topic}`);
     const isMoved = old && old.topic !== queue;
-    if (isMoved) {
-      if (!prunes) throw new DrmqError(`It still uses queue ${old.topic}. To move it, ${PRUNE}`);
-      await client.createNow(queue, client.timeout);
-      await client.unschedule(old.topic, name);
-    }
+    if (isMoved && !prunes) throw new DrmqError(`It still uses queue ${old.topic}. To move it, ${PRUNE}`);
     const noOverlap = options.noOverlap || old?.no_overlap ? !!options.noOverlap : undefined; // an older gateway rejects the field
-    await client.schedule(queue, name, data, { ...options, noOverlap });
-    if (isMoved && old.state === "paused") await client.request({ method: "POST", path: `/schedules/${name}/pause` });
+    const put = async (target: string) => {
+      await client.schedule(queue, target, data, { ...options, noOverlap });
+      if ((isMoved || oldCopy) && [old?.state, oldCopy?.state].includes("paused")) await client.request({ method: "POST", path: `/schedules/${target}/pause` });
+    };
+    if (isMoved) {
+      await put(copy);
+      await client.unschedule(old.topic, name).catch(async (error: unknown) => {
+        if (!isRetriable(error)) await client.unschedule(queue, copy);
+        throw error;
+      });
+    }
+    await put(name);
+    if (isMoved || oldCopy) await client.unschedule(queue, copy);
+    if (oldCopy) stored.splice(stored.indexOf(oldCopy), 1);
   }
 
   for (const schedule of wanted) if (client.served.has(schedule.queue)) await store(schedule).catch(complain("declare", schedule.name));

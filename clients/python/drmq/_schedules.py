@@ -85,7 +85,7 @@ class Schedules:
             return True
 
         is_declared = is_complete = all([
-            attempt("declare", name, self._store, queue_of, name, stored.get(name, {}), prunes)
+            attempt("declare", name, self._store, queue_of, name, stored, prunes)
             for name, (queue, _) in self._wanted.items() if prunes or queue in served
         ])
         for name, row in stored.items():
@@ -105,17 +105,33 @@ class Schedules:
         mark = headers.get(APP_HEADER) if isinstance(headers := row.get("headers"), dict) else None
         return bool(mark == self.app and row["name"].startswith(f"{self.app}."))
 
-    def _store(self, queue_of: Callable[[str], Queue], name: str, old: dict[str, Any], moves: bool) -> None:
+    def _store(self, queue_of: Callable[[str], Queue], name: str, stored: dict[str, Any], moves: bool) -> None:
+        """A schedule cannot change its queue. A temporary copy proves the new definition, and runs if a move fails."""
         topic, options = self._wanted[name]
+        copy = f"{self.app}.moving-{hashlib.sha256(f'{name}/{topic}'.encode()).hexdigest()[:8]}"
+        queue, old = queue_of(topic), stored.get(name) or stored.get(copy, {})
         if old and not self._owns(old) and old.get("value") != encode(options["data"]):
             raise GatewayError(f"The name is used by another schedule, of queue {old['topic']}", 409)
-        if is_moved := old.get("topic", topic) != topic:
-            if not moves:
-                raise GatewayError(f"It still uses queue {old['topic']}. To move it, {PRUNE}", 409)
-            queue_of(topic)._create()
-            queue_of(old["topic"]).unschedule(name)
+        if (is_moved := old.get("topic", topic) != topic) and not moves:
+            raise GatewayError(f"It still uses queue {old['topic']}. To move it, {PRUNE}", 409)
         if not options["no_overlap"] and not old.get("no_overlap"):
             options = options | {"no_overlap": None}  # an older gateway rejects the field
-        queue_of(topic).schedule(name, **options)
-        if is_moved and old["state"] == "paused":
-            queue_of(topic)._request("POST", f"/schedules/{name}/pause")
+        has_copy = is_moved or copy in stored
+
+        def put(target: str) -> None:
+            queue.schedule(target, **options)
+            if has_copy and "paused" in (old["state"], stored.get(copy, old)["state"]):
+                queue._request("POST", f"/schedules/{target}/pause")
+
+        if is_moved:
+            put(copy)
+            try:
+                queue_of(old["topic"]).unschedule(name)
+            except GatewayError as error:
+                if not error.retriable:
+                    queue.unschedule(copy)
+                raise
+        put(name)
+        if has_copy:
+            queue.unschedule(copy)
+            stored.pop(copy, None)

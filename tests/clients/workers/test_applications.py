@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Schedules in code, hooks, counts and reloading, with one set of cases for both libraries."""
+import hashlib
 import json
 import os
 import re
@@ -107,8 +108,8 @@ def test_schedules(shop):
 
     ctl("schedules pause shop.kept")
     ctl("schedules pause shop.moved")
-    shop.define(renamed={"cron": "never"})
-    assert shop.start("--prune-schedules").wait(60) == 1
+    shop.define(renamed={"cron": "never"}, moved={"cron": "never", "queue": "slow"})
+    assert shop.start("--prune-schedules").wait(60) == 1 and shop.schedules().keys() == first.keys()
     shop.define(kept={"cron": "0 4 1 1 *"}, moved=yearly | {"queue": "slow"}, **odd)
     worker = shop.start()
     until(lambda: "shop.old is no longer in the code" in log())
@@ -121,6 +122,20 @@ def test_schedules(shop):
     assert [last["shop.kept"][field] for field in ("cron", "no_overlap", "state")] == ["0 4 1 1 *", False, "paused"]
     assert last["shop.kept"]["zone"] in (None, "UTC") and last["shop.kept"]["created"] == first["shop.kept"]["created"]
     assert (last["shop.moved"]["topic"], last["shop.moved"]["state"]) == ("slow", "paused")
+
+    # This is what a move leaves if it is interrupted after the removal.
+    copy = "shop.moving-" + hashlib.sha256(b"shop.moved/slow").hexdigest()[:8]
+    shop.node.queue("slow").schedule(copy, 1, headers={"x-drmq-app": "shop"}, **yearly)
+    ctl(f"schedules pause {copy}")
+    shop.node.queue("slow").unschedule("shop.moved")
+    assert shop.start("--prune-schedules").wait(60) == 0
+    assert shop.schedules().keys() == last.keys() and shop.schedules()["shop.moved"]["state"] == "paused"
+
+    exported = ctl("export")
+    assert re.findall(r"(?m)^\[schedule (.*)]", exported) == ["shop.manual"]
+    Path("cluster.conf").write_text(exported.replace("shop.manual", "other"))
+    ctl("apply cluster.conf --prune --yes")
+    assert shop.schedules().keys() == last.keys() - {"shop.manual"} | {"other"}
 
 
 def test_denied_schedules_stop_no_worker(shop):
@@ -248,8 +263,8 @@ def test_reload(shop):
 
     file = Path(shop.pick("shop.py", "shop.mts"))
     text = blocks(shop.pick("python", "js")) + shop.pick(
-        "from waiting import until\napp.task(name='t')(lambda: print('begun') or until(lambda: False))",
-        "app.task('t', () => new Promise<void>((r) => setTimeout(r, 600e3, console.log('begun'))));")
+        "from waiting import until\napp.task(name='t', attempts=1)(lambda: print('begun') or until(lambda: False))",
+        "app.task('t', { attempts: 1 }, () => new Promise<void>((r) => setTimeout(r, 600e3, console.log('begun'))));")
     file.write_text(text)
     shop.spawn(shop.pick(*blocks("sh").splitlines()))
     job = shop.node.queue("tasks").send({"task": "t"}, keep_result="1h")
