@@ -12,6 +12,7 @@
 #include "cli/group-settings.h"
 #include "dlq/job-text.h"
 #include "dlq/redrive.h"
+#include "dlq/watch.h"
 
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/api/message.h"
@@ -345,44 +346,6 @@ static int redrive(struct http_request *q, drmq_client *c) {
 
 /* ---- Watch ---- */
 
-/* Returns 1 if the dead-letter topic was missing. */
-static int create_letter_topic(drmq_client *c, const char *name, const char *source) {
-        const struct drmq_topic_info *info;
-        int r, result;
-
-        r = drmq_topic_describe(c, name, &info);
-        if (r != -ENOENT)
-                return MIN(r, 0);
-        r = drmq_topic_describe(c, source, &info);
-        if (r >= 0)
-                r = drmq_topics_create_configured(c,
-                                                  &name,
-                                                  1,
-                                                  (uint32_t) info->n_partitions,
-                                                  /* if_missing= */ true,
-                                                  source,
-                                                  /* settings= */ NULL,
-                                                  0,
-                                                  &result);
-        return r < 0 ? r : 1;
-}
-
-static int join_once(drmq_client *c, const char *group, const char *topic, enum drmq_from from) {
-        drmq_member *m = NULL;
-        int r;
-
-        r = group_has_consumed(c, group, topic);
-        if (r != 0)
-                return r;
-        r = drmq_member_new(c, group, &m);
-        if (r >= 0)
-                r = drmq_member_subscribe(m, topic, from, 0);
-        drmq_member_free(m);
-        return r;
-}
-
-/* Stores where a group starts to read its own dead letters. The topic must exist for that. If the first letter created it
- * after the last worker had died, the next worker could not tell that letter from an old one. */
 static int watch_letters(struct http_request *q, drmq_client *c) {
         char name[DEAD_LETTER_NAME_SIZE];
         bool with_existing = false;
@@ -393,12 +356,7 @@ static int watch_letters(struct http_request *q, drmq_client *c) {
                 return -EINVAL;
         if (!topic_name_is_valid(dead_letter_name(q->group, q->topic, name)))
                 return http_fail(q, 400, DEAD_LETTER_NAME_ERROR ".", name, TOPIC_NAME_MAX);
-        r = create_letter_topic(c, name, q->topic);
-        if (r >= 0)
-                r = join_once(c,
-                              q->group,
-                              name,
-                              r > 0 || with_existing ? DRMQ_FROM_BEGINNING : DRMQ_FROM_END);
+        r = dead_topic_watch(c, name, with_existing);
         if (r < 0 && r != -ENOENT)
                 return r;
         return http_reply_json(q, 200, json_pack("{ss?}", "topic", r < 0 ? NULL : name));

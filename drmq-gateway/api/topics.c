@@ -5,6 +5,7 @@
 #include "api/queues.h"
 #include "base/text/parse.h"
 #include "cli/mirror-of.h"
+#include "dlq/watch.h"
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/api/replicas.h"
 #include "drmq-gateway/api/topic-usage.h"
@@ -208,9 +209,15 @@ static int create_topic(struct http_request *q, drmq_client *c) {
 }
 
 static int delete_topic(struct http_request *q, drmq_client *c) {
-        int r;
+        const int watched = dead_topic_is_watched(c, q->topic);
+        const int r = watched < 0 ? watched : drmq_topic_delete(c, q->topic);
 
-        r = drmq_topic_delete(c, q->topic);
+        if (r >= 0 && watched) {
+                const int k = dead_topic_watch(c, q->topic, /* with_existing= */ true);
+
+                if (k < 0 && k != -ENOENT)
+                        return http_fail_errno(q, k, "The topic " DEAD_WATCH_LOST_TEXT ".");
+        }
         return r < 0 ? r : http_reply_empty(q, 204);
 }
 

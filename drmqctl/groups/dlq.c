@@ -23,6 +23,7 @@
 #include "cli/writer.h"
 #include "dlq/job-text.h"
 #include "dlq/redrive.h"
+#include "dlq/watch.h"
 #include "drmqctl/groups/dlq-filter.h"
 #include "drmqctl/groups/dlq.h"
 #include "drmqctl/view.h"
@@ -706,9 +707,15 @@ static int dlq_purge(char **args, size_t n_args, void *userdata) {
                          args[1]);
         if (r != 0)
                 return r;
-        r = drmq_topic_delete(v->client, t.name);
-        return r < 0 && r != -ENOENT ? connect_error(v->client, r, "Cannot delete %s", t.name)
-                                     : EXIT_DONE;
+        const int watched = dead_topic_is_watched(v->client, t.name);
+
+        r = watched < 0 ? watched : drmq_topic_delete(v->client, t.name);
+        if (r < 0 && r != -ENOENT)
+                return connect_error(v->client, r, "Cannot delete %s", t.name);
+        r = watched ? dead_topic_watch(v->client, t.name, /* with_existing= */ true) : 0;
+        if (r < 0 && r != -ENOENT)
+                return connect_error(v->client, r, "%s " DEAD_WATCH_LOST_TEXT, t.name);
+        return EXIT_DONE;
 }
 
 static int parse_rate(const struct options *o, _unused_ int key, const char *value) {

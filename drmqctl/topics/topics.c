@@ -22,6 +22,8 @@
 #include "cli/setting-option.h"
 #include "cli/topic-list.h"
 #include "cli/where.h"
+#include "dlq/letters.h"
+#include "dlq/watch.h"
 #include "drmqctl/topics/replica-change.h"
 #include "drmqctl/topics/replica-sets.h"
 #include "drmqctl/topics/transactions.h"
@@ -666,10 +668,34 @@ static int topics_purge(char **args, size_t n_args, void *userdata) {
         return view_show(v, o);
 }
 
+/* A dead-letter topic that on_dead reads comes back empty, unless its queue is among the topics to delete. */
+static int delete_topic(drmq_client *c, const char *name, char **all, size_t n_all) {
+        char group[TOPIC_NAME_MAX + 1];
+        const int watched = dead_topic_is_watched(c, name);
+        int r = watched < 0 ? watched : drmq_topic_delete(c, name);
+
+        if (r < 0)
+                (void) connect_error(c, r, "Cannot delete %s", name);
+        if (r < 0 || !watched)
+                return r;
+        for (size_t i = 0; i < n_all; i++)
+                if (streq(all[i], dead_letter_split(name, group) ?: ""))
+                        return 0;
+        r = dead_topic_watch(c, name, /* with_existing= */ true);
+        if (r >= 0)
+                log_warning(
+                        "Topic %s was created again, empty, because its group reads it. To remove it, first run: drmqctl groups delete %s %s",
+                        name,
+                        group,
+                        name);
+        else if (r != -ENOENT)
+                (void) connect_error(c, r, "%s " DEAD_WATCH_LOST_TEXT, name);
+        return r == -ENOENT ? 0 : MIN(r, 0);
+}
+
 static int topics_delete(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         struct tally t = { 0 };
-        int r;
 
         if (!arg_yes && !isatty(STDIN_FILENO)) {
                 log_error("Deleting a topic needs --yes when stdin is not a terminal");
@@ -689,10 +715,7 @@ static int topics_delete(char **args, size_t n_args, void *userdata) {
                         tally_add(&t, -ECANCELED);
                         continue;
                 }
-                r = drmq_topic_delete(v->client, args[i]);
-                tally_add(&t, r);
-                if (r < 0)
-                        (void) connect_error(v->client, r, "Cannot delete %s", args[i]);
+                tally_add(&t, delete_topic(v->client, args[i], args, n_args));
         }
         return tally_status(&t, "deleted");
 }

@@ -8,7 +8,7 @@ load clients
 setup_file() {
         install_python "$built"/drmq-*.whl
         install_node
-        cp "$BATS_TEST_DIRNAME"/dead/*.{py,mjs} "$app"
+        cp "$BATS_TEST_DIRNAME"/dead/*.{py,mjs} "$root/docs/jobs/failures.md" "$app"
 }
 setup() { cd "$app" || return; }
 

@@ -418,7 +418,6 @@ class Tools(Interface):
 
     def purge_letters(self, user: str, queue: Queue) -> None:
         self.call(user, "drmqctl", "dlq", "purge", queue.group, queue, "--yes")
-        queue.n_reported = None  # this deletes the topic, and with it the starting point of on_dead
 
     def pause(self, user: str, queue: Queue, verb: str) -> None:
         self.call(user, "drmqctl", "groups", verb, queue.group, queue)

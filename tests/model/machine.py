@@ -901,6 +901,8 @@ class Machine(RuleBasedStateMachine):
     def change_letters(self, name: str, operation: str, user: str, queue: Queue) -> None:
         if letters := queue.letters():
             count = self.do(name if name in gaps.having(operation) else "tools", operation, user, queue)
+            if operation == "purge_letters":
+                self.after_purge(queue)
             apply = {"retry_all": queue.retry, "redrive": queue.redrive, "purge_letters": queue.delete_letter}
             results = [apply[operation](job) for job in letters]
             self.counts["dead letters", "kept for their id"] += results.count("id-in-use")
@@ -940,6 +942,11 @@ class Machine(RuleBasedStateMachine):
             self.set_paused("http", queue, False)
         self.http.call(ADMIN, "DELETE", f"/topics/{target}")
         self.counts["dead letters", "reported"] += len(jobs)
+
+    def after_purge(self, queue: Queue) -> None:
+        """The group reads a new dead-letter topic, which a pause of the whole group covers."""
+        if self.is_group_paused and queue.n_reported is not None:
+            self.resume_callbacks(queue)
 
     def resume_callbacks(self, queue: Queue) -> None:
         """A pause of the whole group also covers its reading of dead letters."""
@@ -987,6 +994,7 @@ class Machine(RuleBasedStateMachine):
         old = self.queues[q]
         if old.deaths:  # they would stay, under positions that no job has
             self.do("tools", "purge_letters", ADMIN, old)
+            self.after_purge(old)
         self.do(self.creator, "delete", ADMIN, old)
         self.batches = [sent for sent in self.batches if sent[1] is not old]
         self.queues[q] = old.recreate()

@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -163,6 +164,41 @@ def test_earlier_retried_and_deleted_letters_get_no_callback(site, library):
     until(lambda: f"{LETTERS} is paused" in log())
 
 
+@pytest.mark.parametrize("command", ["dlq purge workers jobs --yes", f"topics delete {LETTERS} --yes", None])
+def test_the_starting_point_outlasts_a_deletion_without_workers(site, command):
+    site.watch()
+    site.reject("export", "purged")
+    if command:
+        site.ctl(command)
+    else:
+        site.node.queue("jobs")._request("DELETE", f"/topics/{LETTERS}")
+    assert site.letters() == 0
+    job, worker = site.reject("export", "later"), site.start("python")
+    assert [call["id"] for call in site.calls(1)] == [job.id]
+    worker.terminate()
+    worker.wait(60)
+    site.ctl(f"topics delete {LETTERS} jobs --yes")
+    assert LETTERS not in site.ctl("topics list").split()
+
+
+def example(language, index=0):
+    return re.findall(f"(?s)```{language}\n(.*?)```", (HERE / "failures.md").read_text())[index]
+
+
+@pytest.mark.parametrize("library, language, file, task", [
+    ("python", "python", "guide.py", "guide.export"), ("node", "js", "guide.mjs", "export")])
+def test_the_example_of_the_guide(site, stack, library, language, file, task):
+    Path(file).write_text(example(language))
+    Path("node_modules").symlink_to(HERE / "node_modules")
+    site.node.queue("tasks").send({"task": task, "args": [7]})
+    command = [*COMMANDS[library][:-1], file.removesuffix(".py"), "--processes=1"]
+    environment = os.environ | {"DRMQ_URL": site.node.url, "DRMQ_TOKEN": site.token, "PYTHONUNBUFFERED": "1"}
+    site.ctl("acl allow shop read,write --topic tasks")
+    with open("log", "a") as output:
+        stack.callback(stack.enter_context(subprocess.Popen(command, env=environment, stdout=output)).kill)
+    until(lambda: re.search("(?s)Report 7 failed( after 3 attempts)?: .*The printer is on fire", log()))
+
+
 @both
 def test_a_callback_waits_for_its_right_and_an_unknown_task_for_another_worker(site, library):
     site.ctl("topics create alerts --partitions 1")
@@ -222,7 +258,8 @@ def test_a_standby_sends_the_callbacks_that_were_due(site, stack, library):
 
 
 def test_django(site):
-    options = {"on_dead": {"site_exports.export": "site_exports.mark", "*": "site_exports.fallback"}}
+    text = example("python", 1).removeprefix("OPTIONS =").replace("shop.tasks", "site_exports")
+    options = json.loads(text.replace("mark_export_failed", "mark").replace("alert", "fallback"))
     tasks = {"default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["jobs"], "OPTIONS": options}}
     Path("settings.py").write_text(f"TASKS = {tasks}")
     site.send("site_exports.export", "reject")
@@ -231,6 +268,16 @@ def test_django(site):
     until(lambda: len(calls()) == 2)
     assert {call["task"]: call["callback"] for call in calls()} == {
         "site_exports.export": "mark", "site_exports.other": "fallback"}
+
+
+@pytest.mark.parametrize("task", ["hang", "hang_async"])
+def test_a_soft_timeout_reaches_a_task_of_django(site, task):
+    options = {"soft_timeout": "1s", "attempts": 1}
+    tasks = {"default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["jobs"], "OPTIONS": options}}
+    Path("settings.py").write_text(f"TASKS = {tasks}")
+    job = site.send(f"site_exports.{task}", keep_result="1h")
+    site.start("django", DJANGO_SETTINGS_MODULE="settings")
+    assert "caught" in str(job.result(60))
 
 
 def test_a_callback_that_is_too_large_is_kept(site):

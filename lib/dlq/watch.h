@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/* The starting point of on_dead callbacks, which is a group's offset in its own dead-letter topic. */
+
+#include <stdbool.h>
+
+#include "drmq.h"
+
+#define DEAD_WATCH_LOST_TEXT "was deleted, but on_dead misses new letters until a worker runs"
+
+/* Stores where a group starts to read its own dead letters. The topic must exist for that. If the first letter created it
+ * after the last worker had died, the next worker could not tell that letter from an old one. */
+int dead_topic_watch(drmq_client *c, const char *name, bool with_existing);
+
+/* Returns 1 if @name is a dead-letter topic that its own group reads; 0 if not, or if the caller may not know; an error.
+ * After deleting such a topic, call dead_topic_watch(). Its -ENOENT means that the queue is gone too. */
+int dead_topic_is_watched(drmq_client *c, const char *name);
