@@ -45,12 +45,19 @@ Q = ParamSpec("Q")
 R = TypeVar("R")
 T = TypeVar("T")
 BeforeJob = TypeVar("BeforeJob", bound=Callable[[Job], object])
+"""A hook for `App.before_job`."""
 AfterJob = TypeVar("AfterJob", bound=Callable[[Job, BaseException | None], object])
+"""A hook for `App.after_job`."""
 AroundJob = TypeVar("AroundJob", bound=Callable[[Job], Iterator[object] | AsyncIterator[object]])
+"""A hook for `App.around_job`."""
 ProcessHook = TypeVar("ProcessHook", bound=Callable[[], object])
+"""A hook for `App.on_process_start` or `App.on_process_stop`."""
 BeforeSend = TypeVar("BeforeSend", bound=Callable[[str, dict[str, str]], object])
+"""A hook for `App.before_send`."""
 Callback = Callable[[Batch[R]], object]
+"""A task that takes a batch that has ended."""
 DeadCallback = TypeVar("DeadCallback", bound=Callable[[DeadJob], object])
+"""A task that takes a `DeadJob`."""
 
 
 @dataclass(frozen=True)
@@ -81,6 +88,7 @@ class SentTask(SentJob, Generic[R]):
                 raise NoResult(f"Job {self.id} was not sent, because its transaction was rolled back") from None
 
     def status(self) -> JobStatus:
+        """Returns the job's state and progress. A job that is still in the outbox is pending."""
         try:
             return super().status()
         except JobNotFound:
@@ -89,7 +97,10 @@ class SentTask(SentJob, Generic[R]):
             return JobStatus("pending")
 
     def cancel(self) -> bool:
-        """A job in the outbox must be forwarded first. If that takes too long, it raises ResultTimeout."""
+        """Keeps the job from running, or asks its handler to stop. Returns False if it has already finished.
+
+        A job in the outbox must be forwarded first. If that takes too long, it raises ResultTimeout.
+        """
         self._check_commit()
         deadline = time.monotonic() + self.queue._seconds
         while True:
@@ -142,21 +153,31 @@ class SentTask(SentJob, Generic[R]):
         return job.id
 
     def result(self, timeout: Duration | None = None) -> R:
+        """Waits for the task's return value, which needs `keep_result`. It raises the errors of `SentJob.result`."""
         self._check_commit()
         return cast(R, self._codec.unpack(super().result(timeout)))
 
     async def result_async(self, timeout: Duration | None = None) -> R:
+        """Like `result`, for a coroutine."""
         if self._commit:
             await self.queue._in_thread(self._check_commit)
         return cast(R, self._codec.unpack(await super().result_async(timeout)))
 
 
 class Task(Generic[P, R]):
-    """A function that workers can run. Calling it runs it here and now."""
+    """A function that workers can run. Calling it runs it here and now.
+
+    Attributes:
+        app: The `App` that the task belongs to.
+        function: The function that was decorated.
+        name: The name by which workers find the task.
+        queue: The name of the queue to which its jobs are sent.
+    """
 
     def __init__(
         self, app: "App", function: Callable[..., Any], name: str, queue: str, policy: Policy, options: dict[str, Any]
     ) -> None:
+        """:meta private:"""
         functools.update_wrapper(self, function)
         self.app, self.function, self.name, self.queue = app, function, name, queue
         self._policy, self._options = policy, options
@@ -207,6 +228,7 @@ class Task(Generic[P, R]):
         return task
 
     def send(self, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
+        """Stores a job that calls the task with these arguments. Use `options` for a delay, an id or a priority."""
         return self._send([self._data(args, kwargs)])[0]
 
     async def send_async(self, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
@@ -452,6 +474,8 @@ class Task(Generic[P, R]):
 
 
 class Decorator(Protocol):
+    """The result of `App.task` with options. It turns a function into a `Task`."""
+
     @overload
     def __call__(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, R]: ...
     @overload
@@ -474,6 +498,10 @@ class App:
     `outbox` is the connection string of a PostgreSQL database whose table drmq_outbox the workers forward.
     With `convert_dicts=False`, a value that was sent as a dict stays one, even if it is annotated as a model.
     `name` marks the schedules of its tasks. Workers serve `queues` for all tasks, which select one with `options`.
+
+    Attributes:
+        name: The name that marks the app's schedules, or None.
+        tasks: The app's tasks, by name.
     """
 
     _follows_transactions = False
@@ -532,6 +560,25 @@ class App:
         """A decorator that makes a plain or an async function a task.
 
         With `cron` or `every`, workers declare a schedule for it; see `Queue.schedule`. The app then needs a name.
+
+        Args:
+            name: The name that is stored in the jobs. The default is MODULE.FUNCTION, so set it before you move the
+                function.
+            queue: The queue to which the jobs are sent.
+            timeout: An attempt fails after this time. The default is 30 minutes, and None means no limit.
+            attempts: The job becomes a dead letter after this many failures. The default is 35, which take about a day.
+            backoff: A constant delay between attempts, or the first and the longest of delays that double. The default
+                is from 2 seconds to 1 hour.
+            delays: Other delays for some classes of exceptions.
+            keep_result: How long the handler's return value is stored, up to 30 days. By default it is not stored.
+            priority: From 0 to 3. Jobs with a higher priority run first.
+            expires: No attempt starts after this time. A duration counts from when the job is due.
+            soft_timeout: After this time, `SoftTimeout` is raised in the task. It must be shorter than `timeout`.
+            on_dead: A task that gets a `DeadJob` for each job that becomes a dead letter.
+            cron: A cron expression, such as "0 3 * * *".
+            zone: The time zone of `cron`, such as "Europe/Berlin".
+            every: A fixed interval between jobs, in place of `cron`.
+            no_overlap: Skips an occurrence of the schedule while the previous job is unfinished.
         """
         policy = Policy.parse(attempts, backoff, timeout, delays, soft_timeout)
         message_of(NewJob(None, keep_result=keep_result, expires=expires))
@@ -568,17 +615,26 @@ class App:
         self._codec.register(name, cls, encode, decode)
 
     def before_job(self, hook: BeforeJob) -> BeforeJob:
-        """The hook runs in the handler's process. If it raises, the attempt fails."""
+        """Adds a hook that gets the `Job` before each attempt.
+
+        The hook runs in the handler's process. If it raises, the attempt fails.
+        """
         self._before_job.append(hook)
         return hook
 
     def after_job(self, hook: AfterJob) -> AfterJob:
-        """The hook also gets the handler's exception, or None. If it raises, that is only logged."""
+        """Adds a hook that gets the `Job` after each attempt.
+
+        The hook also gets the handler's exception, or None. If it raises, that is only logged.
+        """
         self._after_job.insert(0, hook)
         return hook
 
     def around_job(self, hook: AroundJob) -> AroundJob:
-        """The hook is a plain or an async generator. The handler runs at its `yield`, which raises its errors."""
+        """Adds a hook that surrounds each attempt, for example with a transaction or a lock.
+
+        The hook is a plain or an async generator. The handler runs at its `yield`, which raises its errors.
+        """
         self._around_job.append(_hooks.around(hook))
         return hook
 
@@ -593,7 +649,10 @@ class App:
         return hook
 
     def before_send(self, hook: BeforeSend) -> BeforeSend:
-        """The hook gets the task's name and the headers, which it may change."""
+        """Adds a hook that runs in the sender before jobs are sent.
+
+        The hook gets the task's name and the headers, which it may change.
+        """
         self._before_send.append(hook)
         return hook
 

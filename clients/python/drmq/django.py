@@ -28,6 +28,8 @@ from ._queue import Capturing, JobInfo, NewJob, Queue, SentJob
 from ._soft_timeout import limited
 from ._values import decode_result, decode_text, encode, limits_of, milliseconds
 
+__all__ = ["Backend", "app"]
+
 db, transaction, timezone, caching, loading, conf, checks = (
     importlib.import_module(f"django.{name}")
     for name in ("db", "db.transaction", "utils.timezone", "core.cache", "utils.module_loading", "conf", "core.checks")
@@ -215,10 +217,18 @@ class DjangoApp(_app.App):
 
 
 class Backend(BaseTaskBackend):  # type: ignore[misc]
-    """A result's id is QUEUE-RANDOM, and is also the id of the job, and of its row in the outbox.
+    """The BACKEND for Django's setting TASKS.
 
-    Version 0.6 made ids of the form QUEUE/TASK/POSITION. In a transaction the last part was random, and the default
-    cache mapped it to the position. These ids still resolve, and a cluster without job ids still needs that method.
+    A result's id is QUEUE-RANDOM, and is also the id of the job, and of its row in the outbox. Ids of the form
+    QUEUE/TASK/POSITION also resolve, because a cluster without job ids needs them. In a transaction their last part is
+    random, and the default cache maps it to the position.
+
+    Attributes:
+        app: The `App` that sends and runs the tasks.
+        supports_defer: True, so a task can have `run_after`.
+        supports_async_task: True, so a task can be a coroutine function.
+        supports_get_result: False if the option keep_result is None.
+        supports_priority: True. Django's priorities map to four levels: below 0, 0, up to 50, and above 50.
     """
 
     supports_defer = supports_async_task = supports_get_result = supports_priority = True
@@ -234,6 +244,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             self.task_class = lambda enqueue_on_commit=None, **fields: base.Task(**fields)
 
     def check(self, **kwargs: Any) -> Any:
+        """Yields Django's system checks, which warn of settings that can lose a task or run it after a rollback."""
         yield from super().check(**kwargs)
         if self.app._outbox and "drmq" not in conf.settings.INSTALLED_APPS:
             yield checks.Error('The option outbox needs "drmq" in INSTALLED_APPS, for its migration', id="drmq.E001")
@@ -282,7 +293,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         return not hasattr(task, "enqueue_on_commit") or self._get_enqueue_on_commit_for_task(task)  # 0.9
 
     async def aenqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
-        """Django's version would keep the thread of the ORM busy throughout an outage."""
+        """Like `enqueue`. Outside a transaction and the outbox, it leaves the ORM's thread free during an outage."""
         is_atomic = sync_to_async(lambda: db.connections[self._database].in_atomic_block)
         if self._follows_commit(task) and (self.app._outbox or await is_atomic()):
             return await super().aenqueue(task, args, kwargs)
@@ -293,6 +304,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         return await _threads.call_async(self.get_result, result_id)
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
+        """Sends a task and returns its TaskResult. In a transaction, the task is by default sent after the commit."""
         self.validate_task(task)
         result = self._result(task, f"{label(task.queue_name)}-{uuid.uuid4().hex}", args, kwargs)
         pack, connection = self.app._codec.pack, db.connections[self._database]
@@ -382,6 +394,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         job.progress(message=encode(metadata))
 
     def get_result(self, result_id: str) -> Any:
+        """Returns the TaskResult with this id, without waiting for the task."""
         if self._keep is None:
             raise NotImplementedError("The option keep_result is None, so results are not stored")
         result_id = str(result_id)
