@@ -150,7 +150,8 @@ END
 }
 
 @test "the example in the README of the wheel runs" {
-        mkdir "$BATS_TEST_TMPDIR/readme" && cd "$BATS_TEST_TMPDIR/readme"
+        mkdir "$BATS_TEST_TMPDIR/readme"
+        cd "$BATS_TEST_TMPDIR/readme"
         block python 1 "$app"/site/drmq-*.dist-info/METADATA >tasks.py
         block python 2 "$app"/site/drmq-*.dist-info/METADATA >greet.py
         spawn "$app/site/bin/drmq-tasks" tasks --processes 1

@@ -37,6 +37,7 @@ db, transaction, timezone, caching, loading, conf, checks = (
 sync_to_async = importlib.import_module("asgiref.sync").sync_to_async
 Status = base.TaskResultStatus
 BaseTaskBackend: Any = backends.BaseTaskBackend
+"""The base class of back ends, from django.tasks or django-tasks."""
 
 APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts", "ids_per_task", "name"}
 OPTIONS = APP_OPTIONS | {"attempts", "backoff", "delays", "timeout", "keep_result", "database"}
