@@ -8,11 +8,14 @@ import random
 import sys
 import time
 from pathlib import Path
+from typing import Any
+
+from results import record_turn
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "lib"))
 import day  # noqa: E402
 
-Figures = dict[str, object]
+Figures = dict[str, Any]
 
 
 def list_ids(node: day.Node, *arguments: str) -> set[str]:
@@ -77,6 +80,14 @@ def measure_flood(node: day.Node, n_names: int) -> Figures:
             "incomplete_after_flood": [topic for topic, report in reports.items() if report["incomplete"]]}
 
 
+def record_figures(figures: Figures) -> None:
+    for share in "slow_runs_kept", "failures_kept", "day_counted", "hour_counted", "neighbor_kept":
+        record_turn(f"day-{share.replace('_', '-')}", "DRMQ", 100 * figures[share])
+    for row, name in ("day-complete", "busiest_complete_minutes"), ("day-quiet", "quiet_mib_in_5_minutes"):
+        if figures.get(name) is not None:
+            record_turn(row, "DRMQ", figures[name])
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=1_000_000)
@@ -88,7 +99,9 @@ def main() -> None:
         figures = measure_day(node, options.runs)
         if options.quiet_periods:
             figures |= measure_quiet(node, options.quiet_periods)
-        print(json.dumps(figures | measure_flood(node, options.names), indent=2))
+        figures |= measure_flood(node, options.names)
+    print(json.dumps(figures, indent=2))
+    record_figures(figures)
 
 
 if __name__ == "__main__":

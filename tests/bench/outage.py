@@ -8,6 +8,8 @@ import sys
 import time
 from pathlib import Path
 
+from results import record_turn
+
 sys.path.insert(0, str(Path(__file__).parents[1] / "lib"))
 import day  # noqa: E402
 
@@ -48,11 +50,13 @@ def main() -> None:
         start = time.monotonic()
         kinds = [json.loads(line) for line in dlq("errors", "--json")]
         print(f"errors: {n} letters of {len(kinds)} kinds in {time.monotonic() - start:.1f} s", flush=True)
+        record_turn("outage-errors", "DRMQ", time.monotonic() - start)
         assert sum(kind["count"] for kind in kinds) == n, kinds
         for verb, kind in zip(("http", "retry", "delete"), kinds, strict=True):
             start, name = time.monotonic(), kind["kind"]
             changed = retry_over_http(node, name) if verb == "http" else len(dlq(verb, "--kind", name, "--yes"))
             print(f"{verb}: {changed} letters in {time.monotonic() - start:.1f} s", flush=True)
+            record_turn(f"outage-{verb}", "DRMQ", time.monotonic() - start)
             assert changed == kind["count"], kind
         assert not dlq("errors")
 
