@@ -22,6 +22,7 @@
 #include "base/text/parse.h"
 #include "state/groups/positions/position-metadata.h"
 #include "state/cluster/balancing.h"
+#include "state/groups/dispatch/group-keys.h"
 #include "state/groups/positions/starts.h"
 #include "state/groups/settings/reserved.h"
 #include "state/topics/producers.h"
@@ -1149,9 +1150,12 @@ int state_decode(struct state *s, const uint8_t *p, size_t n) {
                 r = sections_decode(s, &b);
         if (r < 0)
                 return r;
-        MAP_FOREACH(&s->groups.by_id, k)
-                if (!group_is_complete(CONTAINER_OF(k, struct group, by_id)))
+        MAP_FOREACH(&s->groups.by_id, k) {
+                struct group *g = CONTAINER_OF(k, struct group, by_id);
+
+                if (!group_is_complete(g) || !group_turns_are_valid(g))
                         return -EBADMSG;
+        }
 
         return byte_reader_left(&b) > 0 || (version >= 3 && version != version_of(s)) ? -EBADMSG
                                                                                       : 0;

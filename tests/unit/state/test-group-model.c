@@ -1210,6 +1210,25 @@ TEST(keys_take_turns) {
         }
 }
 
+TEST(a_checkpoint_whose_first_lane_has_had_its_turn_is_rejected) {
+        /* The turns taken in advance, and the offsets. */
+        static const uint8_t lane[] = { 0, 0, 1, 2, 3, 4, 5 };
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        _cleanup_(state_freep) struct state *s = NULL;
+        _cleanup_(log_done) struct log l;
+        uint8_t *n_advance;
+
+        log_init_turns(&l, 0);
+        produce(&l, 6, 0, 0);
+        read_ahead(&l, 1, 1);
+        ASSERT_OK(state_encode(l.state, &w));
+        n_advance = memmem(w.data, w.size, lane, sizeof(lane));
+        ASSERT_TRUE(n_advance);
+        *n_advance = 1;
+        ASSERT_OK(state_new(&s));
+        ASSERT_EQ(state_decode(s, w.data, w.size), -EBADMSG);
+}
+
 /* Key 1 has the even offsets, and never finishes a job. */
 TEST(a_slow_key_gets_half_of_the_workers_only_after_the_switch) {
         for (unsigned counts = 0; counts < 2; counts++) {

@@ -1239,3 +1239,10 @@ int group_running_decode(struct state *s, struct byte_reader *b) {
         }
         return 0;
 }
+
+bool group_turns_are_valid(const struct group *g) {
+        for (unsigned level = 0; group_keys_are_fair(g) && level < PRIORITY_LEVELS; level++)
+                if (!turns_are_valid(g->keys->turns + level))
+                        return false;
+        return true;
+}

@@ -150,3 +150,5 @@ int group_turns_decode(struct state *s, struct byte_reader *b);
 bool group_running_is_used(const struct state *s);
 void group_running_encode(const struct state *s, struct byte_writer *w);
 int group_running_decode(struct state *s, struct byte_reader *b);
+/* Whether I2 of turns.h holds. Call it after all sections have been decoded. */
+bool group_turns_are_valid(const struct group *g);

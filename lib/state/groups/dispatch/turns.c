@@ -150,6 +150,10 @@ void turns_update_key(struct turns *t, uint64_t hash) {
         skip_taken_turns(t);
 }
 
+bool turns_are_valid(const struct turns *t) {
+        return !first_lane(t) || first_lane(t)->n_advance == 0;
+}
+
 const struct turn *turns_first(const struct turns *t) {
         struct turn_lane *lane = returned_lane(t) ?: first_lane(t); /* I3 */
 
@@ -213,5 +217,5 @@ int turns_decode(struct turns *t,
                         move_to_back(&lane->messages, &x->link);
                 }
         }
-        return 0; /* I2 cannot be checked, because the counts of running messages are restored later */
+        return 0; /* I2 depends on a later section; see group_turns_are_valid() */
 }

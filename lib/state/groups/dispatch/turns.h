@@ -70,6 +70,8 @@ int running_add(struct id_table *running, uint64_t hash, int change);
 void turns_count_running(struct turns *t, const struct id_table *running);
 void turns_update_key(struct turns *t, uint64_t hash);
 
+/* Whether I2 holds. */
+bool turns_are_valid(const struct turns *t);
 /* Returns the message that is leased next, or NULL. */
 const struct turn *turns_first(const struct turns *t);
 /* Whether a message is new, and has its turn now or with at most @n_advance turns in advance. */
