@@ -505,6 +505,8 @@ static int change_finish(struct change *x, int r) {
                 return x->error;
         if (r < 0)
                 (void) connect_error(x->view->client, r, "Cannot %s jobs", x->verb);
+        if (r < 0 && interrupt_count() > 0)
+                log_warning("The last request may have changed jobs that are not in the output");
         if (x->n_unaffected > 0)
                 log_warning("Cancelling affects only lease groups. Ordered groups, Kafka consumer "
                             "groups and standalone consumers still receive the message");
@@ -570,6 +572,10 @@ static void warn_if_paused(const struct view *v, const char *group, const char *
                 }
 }
 
+static bool is_interrupted(void) {
+        return interrupt_count() > 0;
+}
+
 static int change_matching(const struct view *v, const char *verb, char **args, size_t n_args) {
         _cleanup_(selection_done) struct selection s = { .sweep.deletes = streq(verb, "delete") };
         _cleanup_(change_done) struct change x = { .view = v, .verb = verb };
@@ -595,7 +601,12 @@ static int change_matching(const struct view *v, const char *verb, char **args, 
                          s.topic);
         if (r != 0)
                 return r;
-        r = change_finish(&x, selection_change(&s, v->client, on_result, &x));
+        /* The first signal lets the current request finish, so that the output has every job that was changed. */
+        s.sweep.is_cancelled = is_interrupted;
+        interrupt_hold(true);
+        r = selection_change(&s, v->client, on_result, &x);
+        interrupt_hold(false);
+        r = change_finish(&x, r);
         if (!s.sweep.deletes && x.n_done > 0)
                 warn_if_paused(v, s.group, s.topic);
         if (r == EXIT_DONE && x.n_done < s.n_counted)

@@ -94,6 +94,26 @@ reject() { # N REASON
         [ "$(drmq-recv "$topic" -g g -e -f '%k\n' | sort | uniq -u | wc -l)" = $((n - 500)) ]
 }
 
+@test "an interrupted retry prints every job that it has changed, and another does the rest" {
+        local n=4000 pid left
+        count_dead() { drmqctl dlq list g "$topic" | cut -f3; }
+
+        send $n
+        reject $n down
+        wait_until has_dead $n
+        for _ in {1..6}; do
+                left=$(count_dead)
+                drmqctl dlq retry g "$topic" --error down --yes >>changed 3>&- &
+                pid=$!
+                while kill -0 $pid && [ "$(count_dead)" = "$left" ]; do :; done
+                kill $pid || true # it may have finished
+                wait $pid || [ $? = 143 ]
+        done
+        drmqctl dlq retry g "$topic" --error down --yes >>changed
+        [ "$(cut -f1 changed | sort | uniq -u | wc -l)" = $n ]
+        drmq-recv "$topic" -g g -e -f '%k\n' | sort -n | cmp - <(seq $n)
+}
+
 @test "a deletion needs a count, and spares later letters, also after a purge" {
         send 2
         reject 2 down

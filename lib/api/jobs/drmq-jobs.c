@@ -587,6 +587,11 @@ change_range(struct change *x, const struct drmq_partition_info *p, struct lette
                 q.from_offset = s.next;
                 q.limit = is_sparse ? JOB_LIST_MAX : JOB_CHANGE_MAX;
                 r = call_leader(x->client, p, FRAME_JOB_LIST, &q, on_letters, &s);
+                if (x->sweep && x->sweep->is_cancelled && x->sweep->is_cancelled()) {
+                        x->is_stopped = true;
+                        s.next = q.from_offset;
+                        break;
+                }
                 is_sparse = x->n_wanted > 0 || x->n < q.limit / (JOB_LIST_MAX / JOB_CHANGE_MAX);
                 if (r >= 0)
                         r = change_send(x, p);

@@ -19,11 +19,13 @@ struct letter_sweep {
         /* @job has only its position, time, exit status and error. @task is empty if there is none. */
         bool (*selects)(const struct drmq_job *job, const char *task, void *userdata);
         void *userdata;
+        /* Optional. If it returns true, the pass stops before its next change. */
+        bool (*is_cancelled)(void);
         usec_t deadline_usec;
         bool deletes; /* instead of retrying */
 };
 
-/* Return: 0; 1 the handler or the deadline has stopped it; an error. */
+/* Return: 0; 1 the handler, is_cancelled or the deadline has stopped it; an error. */
 int client_sweep_letters(drmq_client *c,
                          const char *group,
                          const char *topic,
