@@ -130,6 +130,23 @@ def retried_command(app):
               'read -r n; echo >>"$n"; [ "$(wc -l <"$n")" -ge 3 ] && echo "$n" >report')
 
 
+@bystander(period=3, baseline=1)
+def filtered_retry(app):
+    """Each number has two jobs that die with different errors. A filter must retry one of them, and never the other."""
+    topic = app.topic()
+    app.cluster.ctl("groups", "alter", app.group, "--breaker", "off")
+    app.start("sh", "-c", 'while read -r n; do for job in "$n" "spared-$n"; do '
+              f'until drmq-send {topic} --id "job-$job" -k "$n" "$job"; do echo "error $n"; sleep 1; done; done; '
+              'until sleep 0.5; [ -e "ran-$n" ]; do [ ! -e "died-$n" ] || '
+              f'drmqctl dlq retry {app.group} {topic} --error "outage $n." --yes >&2 || echo "error $n"; '
+              'done; done', is_fed=True)
+    # A retried letter has a new offset, unlike a job that is delivered again after a kill.
+    app.start("drmq-recv", topic, "-g", app.group, "--exec",
+              'read -r n; [ -s "died-$n" ] || echo "$DRMQ_OFFSET" >"died-$n"; read -r first <"died-$n"; '
+              '[ "$first" != "$DRMQ_OFFSET" ] || { echo "outage $n." >&2; exit 100; }; '
+              'echo "$n" >report; : >"ran-$n"')
+
+
 @bystander(period=3)
 def job_ids(app):
     """Each job looks itself up by its id."""
