@@ -496,7 +496,11 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
 
 
 def app(alias: str = "default") -> _app.App:
-    """The app of a back end, for tasks with chains or batches. Import their module in an AppConfig's `ready`."""
+    """The app of a back end, for tasks with schedules, chains or batches.
+
+    If the back end has the option name, workers import the module `tasks` of each installed app. Import any other
+    module with such tasks in an AppConfig's `ready`.
+    """
     if not isinstance(backend := importlib.import_module(PACKAGE).task_backends[alias], Backend):
         raise ValueError(f"The BACKEND of TASKS[{alias!r}] is not drmq.django.Backend")
     return backend.app
@@ -504,4 +508,6 @@ def app(alias: str = "default") -> _app.App:
 
 def load(alias: str) -> _app.App:
     importlib.import_module("django").setup()
+    if app(alias).name:  # a schedule in a module that nothing imports would be missing, or even pruned
+        loading.autodiscover_modules("tasks")
     return app(alias)
