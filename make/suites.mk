@@ -18,14 +18,14 @@ check-seeds check-valgrind coverage: export DRMQ_FILE_TIMEOUT ?= 14400
 fuzz: export DRMQ_FILE_TIMEOUT ?= $(if $(FUZZ_RUNS),86400,$(shell echo $$(($(FUZZ_SECONDS) + 900))))
 
 # Builds a goal on all cores, unless the caller has chosen a number of jobs.
-parallel_goals := $(addprefix parallel-,all tests unit-programs)
+parallel_goals := $(addprefix parallel-,all tests quick-tests unit-programs)
 .PHONY: $(parallel_goals)
 $(parallel_goals): parallel-%:
 	$(quiet)$(if $(filter -j%,$(MAKEFLAGS)),:,$(MAKE) --no-print-directory -j$$(nproc) $* DASHBOARD=no </dev/null)
 
 # These programs sweep through faults or seeds, and take the longest.
 sweeps := %/replay-index $(addprefix %/test-,accept-loss balancer birth broker-group broker-limits broker-retention \
-  broker-snapshot client-roster client-sharer cluster-space commit-journal distance fd-cache group group-model install \
+  broker-snapshot client-roster client-sharer cluster-space commit-journal distance fd-cache full-disks group group-model install \
   node-removal raft-random rot sectors shard-group shard-install shard-log shard-replicas ship tokens truncate verify weak-cluster)
 unit_programs := $(filter $(sweeps),$(unit_tests) $(replays)) $(filter-out $(sweeps),$(unit_tests) $(replays))
 # UNITS=quick leaves out the sweeps, and the folders whose tests run whole nodes or logs.
@@ -33,11 +33,18 @@ ifeq ($(UNITS),quick)
 unit_programs := $(filter-out $(sweeps) $(foreach f,api broker client cluster log shard,$(B)/tests/unit/$(f)/%),$(unit_programs))
 endif
 
+# `make check` leaves those programs and these suites to `make check-sweeps`.
+sweep_suites := tests/sim/sim.bats tests/tools/data/golden.bats tests/tools/ctl/completion.bats tests/runner/release.bats
+.PHONY: quick-tests check-sweeps
+quick-tests: all $(filter-out $(sweeps),$(unit_programs)) $(filter $(unit_programs),$(TESTS)) $(planted_daemon) $(manager)
+check-sweeps: deps-check parallel-tests tests
+	$(call run_tests,$(sweep_suites) $(filter $(sweeps),$(unit_programs)))
+
 # The longest suites start first, so that no core is idle at the end. More jobs fill the time in which they wait.
-check: TEST_JOBS = $(shell echo $$(($$(nproc) + 1)))
+check check-sweeps: TEST_JOBS = $(shell echo $$(($$(nproc) + 1)))
 check: extra_jobs = $(if $(filter file,$(origin TEST_JOBS)),--extra-jobs $$(nproc))
-check: deps-check parallel-tests tests
-	$(call run_tests,$(sim_suites) $(tool_suites) $(runner_suites) $(unit_programs))
+check: deps-check parallel-quick-tests quick-tests
+	$(call run_tests,$(filter-out $(sweep_suites) $(sweeps),$(sim_suites) $(tool_suites) $(runner_suites) $(unit_programs)))
 runner_suites := $(sort $(wildcard tests/runner/*.bats tests/soak/*.bats))
 .PHONY: check-runner
 check-runner: deps-check product
@@ -248,7 +255,7 @@ check-valgrind: deps-more $(unit_tests)
 
 # `make COVERAGE=1 coverage`: all tests, then the part of each file's lines that they ran, least first.
 .PHONY: coverage
-coverage: check
+coverage: check check-sweeps
 	$(if $(COVERAGE),,$(error coverage needs COVERAGE=1))
 	$(quiet)find $(B)/obj/lib $(B)/obj/drmq* -name '*.gcda' -exec gcov -n -r -s '$(CURDIR)' {} + 2>/dev/null | \
 	  awk -F "[':% ]+" '/^File/ { f = $$2 } /^Lines executed/ && f ~ /[.]c$$/ { printf "%7s%% %s\n", $$3, f; f = "" }' | sort -n

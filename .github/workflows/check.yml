@@ -29,4 +29,4 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make/deps.sh build check more browser
-      - run: make check lint DEVELOPER=1
+      - run: make check check-sweeps lint DEVELOPER=1

@@ -42,12 +42,6 @@ exercised() {
         return 1
 }
 
-@test "runs without a planted bug are clean" {
-        run -0 drmq-sim --first 1 --count "$(volume 8 60)"
-        echo "# $output" >&3
-        [[ $output =~ ^[0-9]+\ runs\ clean:\ [1-9][0-9]*\ messages\ acknowledged ]]
-}
-
 @test "every focus is clean without a planted bug, and keeps its checkers busy" {
         local focuses focus
 
