@@ -81,6 +81,7 @@ struct tally {
                 struct error_kind kind;
                 char task[RUN_TEXT_MAX + 1]; /* empty unless all letters have this one */
                 uint64_t n;
+                bool varies; /* some letter has another message than kind.line */
                 int64_t first_ms, last_ms;
         } rows[KINDS_MAX];
         size_t n_rows;
@@ -106,6 +107,7 @@ static void tally_add(const struct drmq_job *job, const char *task, void *userda
                 (void) snprintf(row->task, sizeof(row->task), "%s", task);
         } else if (!streq(row->task, task))
                 row->task[0] = '\0';
+        row->varies |= !streq(row->kind.line, kind.line);
         row->first_ms = MIN(row->first_ms, job->time_ms);
         row->last_ms = MAX(row->last_ms, job->time_ms);
 }
@@ -118,9 +120,13 @@ static int row_compare(const void *a, const void *b) {
 
 int dlq_errors(char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
-                { "KIND", "kind", OUTPUT_TEXT },        { "JOBS", "count", OUTPUT_NUMBER },
-                { "FIRST", "first_time", OUTPUT_TIME }, { "LAST", "last_time", OUTPUT_TIME },
-                { "TASK", "task", OUTPUT_TEXT },        { "ERROR", "error", OUTPUT_TEXT },
+                { "KIND", "kind", OUTPUT_TEXT },
+                { "JOBS", "count", OUTPUT_NUMBER },
+                { "FIRST", "first_time", OUTPUT_TIME },
+                { "LAST", "last_time", OUTPUT_TIME },
+                { "TASK", "task", OUTPUT_TEXT },
+                { "ERROR", "error", OUTPUT_TEXT },
+                { "VARIES", "error_varies", OUTPUT_YES_NO },
                 { "PLACE", "place", OUTPUT_TEXT },
         };
         _cleanup_(mem_freep) struct tally *t = new0(struct tally, 1);
@@ -142,6 +148,7 @@ int dlq_errors(char **args, _unused_ size_t n_args, void *userdata) {
                 output_time(o, row->last_ms);
                 output_text(o, row->task[0] ? row->task : NULL);
                 output_text(o, row->kind.line[0] ? row->kind.line : NULL);
+                output_number(o, row->varies);
                 output_text(o, row->kind.place[0] ? row->kind.place : NULL);
         }
         r = view_show(v, o);

@@ -43,6 +43,7 @@ reject() { # N REASON
                 case $((DRMQ_KEY % 3)) in 0) echo "No order $id" ;; 1) echo "Refused: $id@example.org" ;; esac >&2; exit 100'
         wait_until has_dead 30
         [ "$(counts)" = '10 10 10' ]
+        [ "$(drmqctl dlq errors g "$topic" --json | jq .error_varies | sort | xargs)" = 'false true true' ]
         [ "$(counts --error 'exit status 100' --task mail --since 1h)" = 5 ]
         [ "$(counts --until 1h)$(counts --since 2099-01-01T00:00:00Z)" = '' ]
         http GET "$queue/failures?task=mail"
