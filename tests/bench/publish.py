@@ -102,7 +102,7 @@ def save(results: Json) -> None:
     RESULTS.write_text(text + "\n")
 
 
-def run_benchmarks(plan: Json, programs: Path, words: list[str], no_profile: bool) -> None:
+def run_benchmarks(plan: Json, programs: Path, words: list[str], no_profile: bool, other_machine: bool) -> None:
     labels = {name: f'{name} {command.get("tag", "")}'
               for command in plan["command"] for name in run_names(command).values()}
     for word in words:
@@ -116,8 +116,10 @@ def run_benchmarks(plan: Json, programs: Path, words: list[str], no_profile: boo
     machine = describe_machine(data)
     earlier = parse(RESULTS, json.loads) if words and RESULTS.exists() else {"machine": machine, "runs": []}
     results = {"machine": earlier["machine"]}
-    if any(run["version"] == version and (results | run)["machine"] != machine for run in earlier["runs"]):
-        raise PublishError("The other results of this version are of another machine. Measure all of them.")
+    if not other_machine and any(run["version"] == version and (results | run)["machine"] != machine
+                                 for run in earlier["runs"]):
+        raise PublishError("The other results of this version are of another machine. Measure all of them, "
+                           "or use --other-machine.")
     conditions: Json = {"version": version} | ({} if machine == results["machine"] else {"machine": machine})
     conditions |= {"no_profile": True} if no_profile else {}
 
@@ -171,13 +173,15 @@ def main() -> None:
     run.add_argument("programs", type=Path, help="the folder of the programs to measure")
     run.add_argument("words", nargs="*", help="repeat only the commands that contain one of these, or have this tag")
     run.add_argument("--no-profile", action="store_true", help="state that the daemon was built without PGO=yes")
+    run.add_argument("--other-machine", action="store_true", help="keep the results of another machine, and name both")
     verbs.add_parser("generate", help="write the tables and the chart")
     verbs.add_parser("check", help="fail if they differ from the results")
     arguments = parser.parse_args()
 
     plan = read_plan()
     if arguments.verb == "run":
-        run_benchmarks(plan, arguments.programs.resolve(), arguments.words, arguments.no_profile)
+        run_benchmarks(plan, arguments.programs.resolve(), arguments.words, arguments.no_profile,
+                       arguments.other_machine)
     outdated = {name: text for name, text in generate(plan).items()
                 if not (TOP / name).exists() or (TOP / name).read_text() != text}
     if outdated and arguments.verb == "check":

@@ -117,6 +117,13 @@ results.json|s/"cores": /&1/|another machine
 END
 }
 
+@test "the page names the commands that ran on another machine" {
+        publish run build/bin
+        sed -i 's/"cores": /&1/' tests/bench/results.json
+        publish run --other-machine build/bin delay
+        grep -E 'shared one machine: .* For `.*`, that machine was: ' docs/performance.md
+}
+
 @test "a tag selects commands, and the rows of a newer version are marked" {
         publish run build/bin
         sed -i "s#run = 'cat build/delay#tag = 'quick', &#" tests/bench/figures/plan.toml

@@ -63,10 +63,15 @@ def conditions(results: Json, rows: list[Row]) -> str:
                           for key, n in (("commit", 8), ("date", 10)))
         marked = any(row.is_newer for row in rows for run in runs if row.id in run["turns"])
         machine = "{processor}, {cores} cores, {memory_gib} GiB, Linux {kernel}, {file_system}"
+        scripts: dict[str, list[str]] = {}
+        for run in runs:
+            scripts.setdefault(machine.format(**(results | run)["machine"]), []).append(f"`{run['command']}`")
+        usual, *others = sorted(scripts, key=lambda name: -len(scripts[name]))
         build = "Its daemon was built without the packages' profile-guided optimization. "
         return (f"Version {version} (commit {commits}) was measured on {dates}{', in the rows with †' * marked}. "
                 f"{build * any(run.get('no_profile') for run in runs)}"
-                f"All nodes and clients shared one machine: {machine.format(**(results | runs[0])['machine'])}.")
+                f"All nodes and clients shared one machine: {usual}."
+                + "".join(f" For {', '.join(scripts[name])}, that machine was: {name}." for name in others))
 
     versions = {name: version for run in results["runs"] for name, version in run["versions"].items()}
     peers = ", ".join(map(" ".join, sorted(versions.items())))
