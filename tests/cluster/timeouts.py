@@ -97,9 +97,9 @@ async def check(command: str, trickles: bool) -> str | None:
         started = time.monotonic()
         process = await asyncio.create_subprocess_exec(
             *shlex.split(command.replace("PORT", address).replace("TWENTY", NAMES)), "--timeout", TIMEOUT,
-            cwd=directory, env=environment, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+            cwd=directory, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         try:
-            _, errors = await asyncio.wait_for(process.communicate(b"topics list\n"), LIMIT_SECONDS)
+            output, errors = await asyncio.wait_for(process.communicate(b"topics list\n"), LIMIT_SECONDS)
         except asyncio.TimeoutError:
             process.kill()
             await process.wait()
@@ -113,6 +113,8 @@ async def check(command: str, trickles: bool) -> str | None:
                 handler.cancel()
     if not handlers:
         return f"it has not connected: {errors!r}"
+    if command.startswith("drmqctl groups check "):  # it reports as a Nagios plugin does
+        return None if process.returncode == 3 and b"UNKNOWN" in output else f"status {process.returncode}: {output!r}"
     return None if process.returncode in (1, 4, 5, 7) and errors else f"status {process.returncode}: {errors!r}"
 
 
