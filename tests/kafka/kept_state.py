@@ -291,6 +291,7 @@ def job_ids(t: str) -> Probe:
 
 @kind
 def history_of_runs(t: str) -> Probe:
+    sh("drmqctl config set history.max_size 8M")  # a lowered limit turns the queues' shares on at once
     sh(f"drmq-send {t} a; drmq-recv {t} -g {t} -n 1 --exec true")
     return prints(f"drmqctl jobs history {t} --json", '"outcome":"done"')
 
