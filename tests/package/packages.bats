@@ -23,7 +23,9 @@ setup() {
 }
 
 @test "lintian reports nothing, and no tag is overridden" {
-        lintian --allow-root --display-info --pedantic --no-override --fail-on error,warning,info,pedantic "$packages"/*.deb
+        lintian --allow-root --display-info --pedantic --no-override --fail-on none "$packages"/*.deb >"$BATS_TEST_TMPDIR/tags"
+        # Machine code can look like a short misspelled word in odd case, such as "wTH".
+        diff /dev/null <(grep -vP ' spelling-error-in-binary (?=\w{3,4} )\w+[A-Z]' "$BATS_TEST_TMPDIR/tags")
 }
 
 @test "every tool has a man page and three completions, and the simulator is neither built nor packaged" {
