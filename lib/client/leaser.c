@@ -364,6 +364,10 @@ static void drop_legs(struct leaser *v) {
 static int leaser_plan(struct leaser *v, const struct cached_topic *t) {
         size_t n = 1;
 
+        /* A request that its leader has deferred can be overtaken by the new one, which then does not supersede it.
+         * Unless it is stopped, it outlives the receive and leases messages for nobody. */
+        for (size_t i = 0; i < v->n_legs; i++)
+                leg_stop(v->legs + i);
         drop_legs(v);
         for (size_t i = 1; i < t->n; i++)
                 n += t->places[i].shard != t->places[i - 1].shard;

@@ -325,6 +325,41 @@ TEST(a_caller_that_goes_delays_a_job_by_its_lease_at_most, .timeout_sec = 60) {
         end();
 }
 
+/* One shard defers the first request, which declares a limit, while the other reports outdated metadata, as it does
+ * after a split. The request that replaces the deferred one overtakes it. */
+TEST(a_request_that_was_replaced_leases_nothing_after_its_receive_ends, .timeout_sec = 60) {
+        struct leaser *v;
+
+        for (uint32_t round = 0; round < 8; round++) {
+                const struct receiver_config config = {
+                        .group = "g",
+                        .topic = "t",
+                        .n_max = 1,
+                        .lease_ms = LONG_MS,
+                        .wait_usec = TIMEOUT_USEC,
+                        .timeout_usec = TIMEOUT_USEC,
+                        .limits = { { { .key = DRMQ_GROUP_CONCURRENCY, .value = 10 } }, 1 },
+                };
+
+                begin();
+                set_partitions(2);
+                ASSERT_NE(partition_at(0)->shard, partition_at(1)->shard);
+                ASSERT_EQ(receive(1), 0);
+                topic_cache_find(&worker.topics, "t")->places[round % 2].id += 1000;
+                ASSERT_OK(leaser_new(worker.roster, &worker.topics, &config, NULL, NULL, &v));
+                cluster_fixture_run(&f, (150 + 50 * round) * USEC_PER_MSEC);
+                leaser_cancel(v);
+                ASSERT_ERROR(receive_end(v), ECANCELED);
+                cluster_fixture_run(&f, 3 * USEC_PER_SEC);
+                for (uint32_t i = 0; i < 2; i++) {
+                        ASSERT_EQ(receivers_count(shard_of(i), group_of(i)), 0);
+                        SEND(.partition = i);
+                        ASSERT_EQ(receive_end(receive_begin(1, LONG_MS, TIMEOUT_USEC)), 1);
+                }
+                end();
+        }
+}
+
 TEST(expired_delayed_and_large_messages_do_not_hide_the_others, .timeout_sec = 60) {
         static const uint8_t large[700000];
         uint64_t index;
