@@ -199,9 +199,9 @@ release: deps-more
 # SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
 # without_COMMIT lists the suites for features that a release lacks, or for changes that it already has.
 without_9354c140 := job-ids setup split
-without_a4424656 := level-12 setup split
-without_c129406b := job-ids runs level-12 setup split libraries-outbox% libraries-workers%
-without_d81e1626 := job-ids runs level-10 level-12 libraries-outbox% libraries-workers%
+without_a4424656 := level-12 history-shares turns setup split
+without_c129406b := job-ids runs level-12 history-shares turns setup split libraries-outbox% libraries-workers%
+without_d81e1626 := job-ids runs level-10 level-12 history-shares turns libraries-outbox% libraries-workers%
 without_f55be4d1 := level-9 no-overlap job-libraries libraries-% setup $(without_d81e1626)
 without_14f2cf83 := level-8 moves-level-8 $(without_f55be4d1)
 without_f0783d1 := features gateway moves-gateway $(without_14f2cf83)

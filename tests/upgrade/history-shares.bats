@@ -39,7 +39,6 @@ replicas_agree() {
 }
 
 @test "a full history is the same on old and new nodes, and gets shares when all are upgraded" {
-        [ "$release_level" -eq 12 ] || skip "the release has no history, or already has shares"
         old cluster_start 3 --set history.max_size=16K
         drmqctl topics create names
         drmqctl topics create before --with names

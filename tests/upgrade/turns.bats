@@ -16,7 +16,6 @@ takes_only_quick() { [[ $(take 4) == q*q*q*q* ]]; }
 upgrade() { cluster_kill "$1" TERM && cluster_node_start "$1" && cluster_wait_healthy 60; }
 
 @test "running jobs count only once all nodes are upgraded, also those that began before" {
-        [ "$release_level" = 12 ] || skip "the release has other rules"
         old cluster_start 3
         drmqctl topics create jobs --partitions 1
         for key in s q; do seq -f "$key%g" 1000 | drmq-send jobs --key $key; done
