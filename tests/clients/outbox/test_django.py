@@ -200,11 +200,13 @@ def test_a_missing_migration_is_found_at_the_start(site):
 
 
 def test_the_checks_warn_of_tasks_that_can_be_lost_or_outlive_a_rollback(site, monkeypatch):
+    backends = importlib.import_module(drmq.django.PACKAGE).task_backends
+
     def ids(alias):
-        return [message.id for message in site.api.task_backends[alias].check() if not message.is_serious()]
+        return [message.id for message in backends[alias].check() if not message.is_serious()]
 
     assert [*map(ids, ["default", "sqlite", "postgres", "all_sqlite"])] == [["drmq.W002"], ["drmq.W003"], [], []]
-    monkeypatch.setattr(site.api.task_backends["postgres"], "enqueue_on_commit", False, raising=False)
+    monkeypatch.setattr(backends["postgres"], "enqueue_on_commit", False, raising=False)
     monkeypatch.setitem(django.conf.settings.DATABASES["postgres"], "ATOMIC_REQUESTS", True)
     assert (ids("postgres"), ids("all_sqlite")) == (["drmq.W004"], ["drmq.W005"])
 
@@ -214,7 +216,7 @@ def test_aenqueue_runs_plain_hooks_in_the_thread_of_the_orm(site, drmq_node, mon
         seen.append("awaited")
 
     seen, hooks = [], [lambda *_: seen.append(threading.current_thread()), on_loop]
-    monkeypatch.setattr(site.api.task_backends["default"].app, "_before_send", hooks)
+    monkeypatch.setattr(drmq.django.app(), "_before_send", hooks)
     async_to_sync(site.double.aenqueue)(1)
     assert seen == [threading.current_thread(), "awaited"]
 
