@@ -13,6 +13,7 @@ import socket
 import sys
 import traceback
 import uuid
+import weakref
 from collections.abc import Callable, Container, Iterable, Sequence
 from datetime import datetime
 from typing import Any, TypeVar
@@ -49,6 +50,7 @@ SEND_TIMEOUT = "5s"  # a view waits for this long
 T = TypeVar("T")
 
 upgraded_urls: set[str] = set()
+first_backends: "weakref.WeakValueDictionary[str, Backend]" = weakref.WeakValueDictionary()  # by alias
 
 
 def has_job_ids(queue: Queue) -> bool:
@@ -241,6 +243,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         self._keep, self._database = self.options.get("keep_result", "7d"), self.options.get("database") or "default"
         self.supports_get_result = self._keep is not None
         self.app = DjangoApp(self)
+        # Django creates a back end for each thread, but the application registers its hooks only once.
+        if (first := first_backends.setdefault(alias, self)).options == self.options:
+            self.app._before_send = first.app._before_send
         if PACKAGE == "django.tasks":  # django-tasks 0.9 may be installed beside it, and passes a further field
             self.task_class = lambda enqueue_on_commit=None, **fields: base.Task(**fields)
 

@@ -221,6 +221,16 @@ def test_aenqueue_runs_plain_hooks_in_the_thread_of_the_orm(site, drmq_node, mon
     assert seen == [threading.current_thread(), "awaited"]
 
 
+def test_a_hook_also_runs_for_the_tasks_of_another_thread(site, drmq_node):
+    seen, app = [], drmq.django.app()
+    app.before_send(lambda *_: seen.append(threading.current_thread()))
+    thread = threading.Thread(target=site.double.enqueue, args=[1])
+    thread.start()
+    thread.join()
+    app._before_send.pop()
+    assert seen == [thread]
+
+
 def test_async_calls_leave_the_thread_of_the_orm_free_during_an_outage(site, drmq_node, monkeypatch):
     async def main():
         result = await site.double.aenqueue(1)
