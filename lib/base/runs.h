@@ -55,6 +55,9 @@ struct run_report {
         struct run_text task, origin;
 };
 
+/* Seven numbers, and two texts with their lengths. */
+#define RUN_REPORT_BYTES_MAX ((size_t) 7 * 10 + (size_t) 2 * (2 + RUN_TEXT_MAX))
+
 /* A report is stored as its differences from the previous one. Both functions update @last, which starts as {}. */
 void run_report_write(struct byte_writer *w, const struct run_report *r, struct run_report *last);
 /* Returns false at the end, and sets b->failed if the report is malformed. */

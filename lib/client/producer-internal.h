@@ -23,6 +23,7 @@
  *  I9  A run that is sent again never gains batches.
  */
 
+#include "base/runs.h"
 #include "batch/builder.h"
 #include "client/producer.h"
 #include "proto/table.h"
@@ -200,6 +201,7 @@ struct producer {
         bool has_settle;        /* atomic: this goes with it */
         struct settle_row settle;
         struct producer_origins origins; /* with the settle */
+        ProtobufCBinaryData report;      /* with the settle */
         int64_t producer_id;
         struct pending_batch *last; /* where the last message went; NULL: it has ended */
         uint32_t last_number;       /* which of its messages that is */

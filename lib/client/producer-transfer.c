@@ -493,7 +493,7 @@ static int producer_fill(struct producer *p, size_t n, struct slice *ret_small) 
 
 #define PRODUCE_HEADER_BYTES_MAX                                                                   \
         (96 + sizeof(struct settle_row) + PRODUCER_TRANSACTION_ID_MAX +                            \
-         (size_t) 10 * JOB_CHANGE_MAX)
+         (size_t) 10 * JOB_CHANGE_MAX + 4 + RUN_REPORT_BYTES_MAX)
 
 static void produce_header(const struct producer *p,
                            uint8_t dest[static PRODUCE_HEADER_BYTES_MAX],
@@ -512,6 +512,8 @@ static void produce_header(const struct producer *p,
                 m.origin = (uint64_t *) p->origins.offsets;
                 m.n_origin = p->origins.n;
                 m.origin_partition_id = p->origins.partition_id;
+                m.runs = (ProtobufCBinaryData *) &p->report;
+                m.n_runs = p->report.len > 0;
         }
         assert(drmq__proto__produce_request__get_packed_size(&m) <= PRODUCE_HEADER_BYTES_MAX);
         *ret_n = drmq__proto__produce_request__pack(&m, dest);

@@ -507,6 +507,12 @@ void producer_set_origins(struct producer *p, struct producer_origins origins) {
         p->origins = origins;
 }
 
+void producer_set_report(struct producer *p, ProtobufCBinaryData report) {
+        assert(report.len <= RUN_REPORT_BYTES_MAX);
+
+        p->report = report;
+}
+
 void producer_set_transaction(struct producer *p,
                               const char *id,
                               int64_t producer_id,

@@ -230,6 +230,8 @@ struct producer_origins {
 };
 /* They are sent with each outcome from now on. The offsets are borrowed for that long. */
 void producer_set_origins(struct producer *p, struct producer_origins origins);
+/* Like producer_set_origins(), for one encoded report of a run (base/runs.h). An empty one is not sent. */
+void producer_set_report(struct producer *p, ProtobufCBinaryData report);
 /* Makes the producer transactional, and restarts its sequences. No batch may be pending, except
  * for the unflushed ones of an atomic producer.
  * @id: borrowed until producer_free(). */

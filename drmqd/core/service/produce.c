@@ -614,10 +614,11 @@ static int produce_add_settles(const struct produce *p,
                                struct shard *s,
                                uint64_t ticket,
                                int64_t time_ms) {
+        const Drmq__Proto__ProduceRequest *q = p->message;
         struct byte_writer w;
 
         byte_writer_init(&w, 0);
-        run_reports_log(p->request->broker, s, &w, p->settles, p->n_settles, /* lists= */ NULL, 0);
+        run_reports_log(p->request->broker, s, &w, p->settles, p->n_settles, q->runs, q->n_runs);
         for (size_t i = 0; i < p->n_settles; i++)
                 settle_row_write(p->request->broker, s, &w, p->settles + i);
         if (job_link_redriven(p->request, s, proposal, &w, p->message, k) < 0) {

@@ -826,10 +826,15 @@ static int on_settled_now(int r, const ProtobufCMessage *answer, void *userdata)
         return drmq_error_to_errno(le32_get(result->error));
 }
 
-static int
-settle_now(drmq_client *c, struct settle_row row, uint64_t shard, enum settle_kind kind) {
-        const Drmq__Proto__GroupSettleRequest q = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
+static int settle_now(drmq_client *c,
+                      struct settle_row row,
+                      uint64_t shard,
+                      enum settle_kind kind,
+                      ProtobufCBinaryData *report) {
+        Drmq__Proto__GroupSettleRequest q = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
 
+        q.runs = report;
+        q.n_runs = report && report->len > 0;
         row.kind = (uint8_t) kind;
         return client_call_with(c,
                                 shard,
@@ -849,11 +854,12 @@ static int member_send_across(drmq_member *m,
                               uint32_t number,
                               const struct drmq_outgoing *messages,
                               size_t n,
+                              ProtobufCBinaryData report,
                               bool in_doubt) {
-        int r = settle_now(m->client, *row, shard, SETTLE_EXTEND);
+        int r = settle_now(m->client, *row, shard, SETTLE_EXTEND, /* report= */ NULL);
 
         if (r == -ESTALE && in_doubt) {
-                r = settle_now(m->client, *row, shard, SETTLE_RELEASE);
+                r = settle_now(m->client, *row, shard, SETTLE_RELEASE, /* report= */ NULL);
                 return r > 0 ? 0 : r ?: -ESTALE;
         }
         for (size_t i = 0; r >= 0 && i < n; i++) {
@@ -880,7 +886,7 @@ static int member_send_across(drmq_member *m,
                 drmq_operation_free(op);
         }
         if (r >= 0)
-                r = settle_now(m->client, *row, shard, SETTLE_ACK);
+                r = settle_now(m->client, *row, shard, SETTLE_ACK, &report);
         return MIN(r, 0);
 }
 
@@ -888,6 +894,7 @@ static int member_send_with(drmq_member *m,
                             const struct sharer_run *run,
                             const struct drmq_outgoing *messages,
                             size_t n,
+                            ProtobufCBinaryData report,
                             struct producer_origins origins) {
         struct settle_row row = {
                 .partition_id = le64_of(run->partition_id),
@@ -920,6 +927,7 @@ static int member_send_with(drmq_member *m,
                 r = member_put(m, &messages[i], number);
         if (r >= 0) {
                 producer_set_origins(m->producer->producer, origins);
+                producer_set_report(m->producer->producer, report);
                 r = producer_send_with(m->producer, &row, shard);
         }
         if (r >= 0)
@@ -931,7 +939,9 @@ static int member_send_with(drmq_member *m,
         in_doubt = is_separated && producer_sums(m->producer->producer)->n_in_doubt > 0;
         /* What is left of it must not go with the next one. */
         m->producer = drmq_producer_free(m->producer);
-        return is_separated ? member_send_across(m, &row, shard, number, messages, n, in_doubt) : r;
+        if (!is_separated)
+                return r;
+        return member_send_across(m, &row, shard, number, messages, n, report, in_doubt);
 }
 
 _public_ int drmq_member_set_priority(drmq_member *m, unsigned priority) {
@@ -955,6 +965,9 @@ int member_ack_run_with(drmq_member *m,
                         size_t n_messages,
                         const uint64_t *origins,
                         uint64_t origin_partition_id) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        const struct run_report *report;
+        struct noted_run note;
         struct sharer_run run;
         bool is_nonblocking;
         int r;
@@ -977,16 +990,22 @@ int member_ack_run_with(drmq_member *m,
 
         run = lease_run(lease);
         run.last_offset += n_leases - 1;
-        (void) take_run(m, lease, &(struct noted_run){}); /* a produce request has no reports */
+        report = take_run(m, lease, &note);
+        if (report)
+                sharer_run_write_report(&w, &run, *report, &(struct run_report){});
         is_nonblocking = m->client->is_nonblocking;
         m->client->is_nonblocking = false; /* for this call */
         r = member_send_with(m,
                              &run,
                              messages,
                              n_messages,
+                             (ProtobufCBinaryData){ w.failed ? 0 : w.size, w.data },
                              (struct producer_origins){
                                      origins, origins ? n_messages : 0, origin_partition_id });
         m->client->is_nonblocking = is_nonblocking;
+        /* If the messages were rejected, the caller still holds the lease, and may fail the job. */
+        if (report && r < 0 && r != -ESTALE)
+                member_note_run(m, lease, report);
         if (r >= 0 || n_leases == 1)
                 sharer_on_settled(m->sharer, &run, r);
         return r;
