@@ -10,9 +10,9 @@ setup() {
         drmqctl topics create input
         drmq-send input -H drmq-task=convert one
 }
-teardown() { stop_drmqd; }
+teardown() { stop_drmqd && rm -r "$(drmqd_dir)"; }
 
-work() { timeout 60 drmq-recv input -g workers -e --tries 1 --to output --exec 'sleep 0.1; cat'; }
+work() { timeout 60 drmq-recv input -g workers -e --tries 1 --to output --exec 'sleep 0.1; seq 1000'; }
 recorded() { # OUTCOME
         drmqctl jobs history input --json | tee /dev/stderr |
                 jq -se --arg outcome "$1" 'map([.task, .outcome, .duration_usec >= 100000]) == [["convert", $outcome, true]]'
@@ -28,11 +28,11 @@ recorded() { # OUTCOME
         drmqctl shards split 1 output
         work
         recorded 'done'
-        [ "$(drmq-recv output -e)" = one ]
+        [ "$(drmq-recv output -e)" = "$(seq 1000)" ]
 }
 
 @test "a run whose output the topic rejects is recorded as well" {
-        drmqctl topics create output --with input --cleanup compact
+        drmqctl topics create output --with input --max-message-bytes 1K
         work
         wait_until recorded dead
 }
