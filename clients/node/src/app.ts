@@ -51,7 +51,7 @@ export interface AppOptions extends QueueOptions {
 
 /** The options of `App.declare`, which apply to each job of the task. */
 export interface DeclareOptions extends Pick<SendOptions, "priority" | "keepResult"> {
-  /** The default is "tasks". */
+  /** The queue to which the jobs are sent. The default is "tasks". */
   queue?: string;
   /** No attempt starts after this time. A duration counts from when the job is due. */
   expires?: Duration;

@@ -30,7 +30,7 @@ type Runner = (client: Client, queue: string, data: unknown, call: (job: Running
 export interface QueueOptions {
   /** One gateway, or a list of them. The default is DRMQ_URL, or else http://127.0.0.1:8080. */
   url?: string | readonly string[];
-  /** The default is DRMQ_TOKEN. */
+  /** The token with which to log in. The default is DRMQ_TOKEN. */
   token?: string;
   /** A file with the token, which is read again when it changes. The default is DRMQ_TOKEN_FILE. */
   tokenFile?: string;
@@ -64,7 +64,7 @@ export interface SendOptions {
   priority?: number;
   /** How long the handler's return value is stored. By default it is not. */
   keepResult?: Duration;
-  /** Names must not start with "drmq-". */
+  /** Text for the handler and the hooks. Names must not start with "drmq-". */
   headers?: Headers;
 }
 
@@ -84,7 +84,7 @@ export interface ScheduleOptions extends Pick<SendOptions, "key" | "priority" | 
   every?: Duration;
   /** Skips an occurrence while the previous job is unfinished. If it is omitted, the present setting stays. */
   noOverlap?: boolean;
-  /** Counts from each occurrence. */
+  /** No attempt starts later than this after the occurrence. */
   expires?: Duration;
 }
 

@@ -33,7 +33,7 @@ export class NoResult extends DrmqError {}
 /** The queue has no job with the id, or no longer knows of it. */
 export class JobNotFound extends NoResult {}
 
-/** The job's expiry came before an attempt had succeeded. */
+/** The job expired before any attempt succeeded. */
 export class JobExpired extends NoResult {}
 
 /** The job has not ended in time. It stays queued. */

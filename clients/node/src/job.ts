@@ -52,7 +52,7 @@ export interface Job<Data> {
   readonly isLastAttempt?: boolean;
   /** Counts from 1, and also rises if a worker has returned the job without running it. */
   readonly delivery: number;
-  /** The number of times that a handler has put it off. */
+  /** The number of times that a handler has snoozed the job. */
   readonly snoozes: number;
   /** Aborted if the lease has ended or could not be extended in time, at a time limit, or if the job is cancelled. */
   readonly signal: AbortSignal;

@@ -17,7 +17,7 @@ export interface FailedJob<Data = unknown> {
   ownId?: string;
   /** The name of the job's task. A job of a plain queue has none. */
   task?: string;
-  /** It is absent if the job is not JSON. */
+  /** The job's value, which is absent if it is not JSON. */
   data?: Data;
   /** The error of the last attempt that failed. */
   error?: string;

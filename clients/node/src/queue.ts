@@ -56,7 +56,7 @@ export class Queue<Data = unknown, Result = unknown> {
     return sentJob(this.#client, this.name, { id: jobName(id) });
   }
 
-  /** Adds a recurring job, or changes this queue's of that name. The same definition changes nothing. */
+  /** Adds a schedule to this queue, or changes the one with this name. It is safe to repeat the call. */
   async schedule(name: string, data: Data, options: ScheduleOptions): Promise<void> {
     for (const option of ["id", "untilFinished", "replace", "maxWait", "delay", "startAt"]) if (Object(options)[option]) throw new TypeError(`A schedule takes no option "${option}"`);
     return this.#client.schedule(this.name, name, data, options);

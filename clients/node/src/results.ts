@@ -24,7 +24,7 @@ export interface JobStatus {
   state: "pending" | "ready" | "delayed" | "running" | "retrying" | "done" | "dead" | "cancelled" | "expired" | "gone";
   /** The running attempt, or else the next one. */
   attempt?: number;
-  /** The number of times that a handler has put it off, unless that is 0. */
+  /** The number of times that a handler has snoozed the job, unless that is 0. */
   snoozes?: number;
   /** The latest report of the running attempt. */
   progress?: unknown;
@@ -46,7 +46,7 @@ export interface JobInfo {
   attemptsKnown?: boolean;
   /** The number of times that the job was sent again from the dead letters. */
   retries: number;
-  /** The number of times that a handler has put it off, unless that is 0. */
+  /** The number of times that a handler has snoozed the job, unless that is 0. */
   snoozes?: number;
   /** The name of the job's task. A job of a plain queue has none. */
   task?: string;

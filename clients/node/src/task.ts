@@ -43,9 +43,9 @@ export interface TaskSendOptions extends SendOptions {
 
 /** The options of `Task.batch` and `Task.chainBatch`. */
 export interface BatchOptions {
-  /** Runs once, if all jobs have succeeded. */
+  /** This task is sent once, if all jobs have succeeded. */
   then?: Callback;
-  /** Runs once instead, when all jobs have ended and some have failed. */
+  /** This task is sent instead, when all jobs have ended and some have failed. */
   onFailure?: Callback;
   /** How long the results are stored, which must be longer than the batch takes. The default is 7 days, or a longer keepResult. */
   keep?: Duration;
@@ -83,7 +83,7 @@ export class Task<Args extends unknown[], Result> {
     return new Task(this.#owner, this.name, this.queue, this.#options, [...rest, ...this.#bound]);
   }
 
-  /** Runs the handler here and now. During a capture, it runs as a job, and its arguments and a kept result pass through JSON. */
+  /** Runs the handler directly. During a capture, it runs as a job, and its arguments and a kept result pass through JSON. */
   async call(...args: Args): Promise<Result> {
     return (await this.#owner.call(this.name, [...args, ...this.#bound], () => this.#data(args), this.#options.keepResult !== undefined)) as Result;
   }

@@ -165,7 +165,7 @@ class SentTask(SentJob, Generic[R]):
 
 
 class Task(Generic[P, R]):
-    """A function that workers can run. Calling it runs it here and now.
+    """A function that workers can run. A direct call runs it in the caller, without sending a job.
 
     Attributes:
         app: The `App` that the task belongs to.
@@ -273,7 +273,7 @@ class Task(Generic[P, R]):
         self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
         on_failure: Callback[R] | None = None, id: Id | None = None,
     ) -> Batch[R]:
-        """Sends one job for each item, all or none. When all have ended, one of the two tasks runs once."""
+        """Sends one job for each item, all or none. When all have ended, one of the two tasks is sent once."""
         task = cast(Task[..., R], self)
         queue = task.app.queue(task.queue)
         if (connection := task._connection()) is None or Capturing.gateway:

@@ -44,7 +44,7 @@ class JobNotFound(NoResult):
 
 
 class JobExpired(NoResult):
-    """The job's expiry came before an attempt had succeeded."""
+    """The job expired before any attempt succeeded."""
 
 
 class ResultTimeout(Error, TimeoutError):

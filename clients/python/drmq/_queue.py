@@ -519,7 +519,7 @@ class Queue:
         every: Duration | None = None, key: str | None = None, priority: int = 0, expires: Duration | None = None,
         keep_result: Duration | None = None, headers: Mapping[str, str] | None = None, no_overlap: bool | None = None,
     ) -> None:
-        """Adds a recurring job, or changes this queue's of that name. The same definition changes nothing.
+        """Adds a schedule to this queue, or changes the one with this name. It is safe to repeat the call.
 
         `no_overlap` skips an occurrence while the previous job is unfinished. None keeps the present setting.
         """
