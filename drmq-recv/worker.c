@@ -1160,7 +1160,7 @@ static int job_spawn(struct worker *w, struct job *j, const struct shown *m, str
         if (w->config->feed != FEED_ARG || (r != -EILSEQ && r != -E2BIG))
                 return r;
         j->why_unfit = r == -EILSEQ ? "cannot take a value with a NUL byte as an argument"
-                                    : "cannot take so long a value as an argument";
+                                    : "cannot run: the value is too long for an argument";
         j->status = W_EXITCODE(STATUS_REJECT, 0);
         list_append(&w->ended, &j->in_ended);
         return 0;

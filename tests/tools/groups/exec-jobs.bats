@@ -47,7 +47,7 @@ has_state() { drmqctl jobs show --group g "$topic" "$1" --json | jq -e ".state =
         done
         [ ! -e ran ]
         wait_until has_letters 2
-        drmqctl dlq show g "$topic" --json | jq -r .stderr | grep 'so long a value'
+        drmqctl dlq show g "$topic" --json | jq -r .stderr | grep 'too long for an argument'
 }
 
 @test "--feed line ends the value with one newline" {
