@@ -95,7 +95,7 @@ static uint32_t name_hash(const char *name) {
         return crc32c(0, name, strlen(name));
 }
 
-/* Without memory, a cycle is found by a later attempt. */
+/* If allocation fails, the waiter is not recorded, and a later attempt detects the cycle. */
 static void note_waiter(struct step_runner *y, uint32_t queue, uint32_t waiter) {
         struct step_waiter *slot;
 

@@ -30,7 +30,7 @@ struct step_weight {
         size_t n_bytes;
         bool is_chain;  /* an acknowledgement has stored it */
         bool is_full;   /* its target is full */
-        bool is_cyclic; /* and waits for the step's own queue */
+        bool is_cyclic; /* the target also waits for the step's own queue */
 };
 
 /* A step's place among those that have failed for the same cause (lines.c). */
@@ -54,7 +54,7 @@ struct step {
                 STEP_IDLE,     /* until its tally has ended, or its turn has come */
         } state;
         usec_t due_usec;
-        usec_t stalled_usec; /* since when it has made no progress; 0: it has */
+        usec_t stalled_usec; /* when the step stopped making progress, or 0 */
         char *problem;       /* NULL unless it is stuck */
         int64_t time_ms;
         struct attempt *attempt; /* while it is running */
@@ -63,15 +63,14 @@ struct step {
         struct line_place line;
 
         bool has_turns;
-        struct step_turn *turns,
-                unread; /* the latter stands for all keys until the step has been read */
+        struct step_turn *turns, unread; /* "unread" blocks all keys until the step has been read */
         size_t n_turns;
         uint64_t repeats; /* a bit for each unit that has a key twice */
 
         /* These fields are used only if the step is a batch of jobs. */
         char *group, *id;
         uint64_t total;
-        size_t n_passed; /* its parts are first all checked, and then all sent */
+        size_t n_passed; /* parts handled in two passes: one checks, the next sends */
         json_t *ranges;  /* of the jobs that are sent */
         struct memo counted;
         uint64_t n_succeeded; /* by the first of two counts */
@@ -126,7 +125,7 @@ struct attempt {
 
         /* The progress of work.c, which resumes here after each response. */
         size_t n_items;
-        struct attempt_unit *units, *unit; /* failures and new calls belong to the latter */
+        struct attempt_unit *units, *unit; /* failures and new calls belong to "unit" */
         struct byte_writer neighbors;
         uint32_t neighbors_partition;
 };
@@ -161,7 +160,7 @@ struct step_runner {
         struct shard *shard;
         uint64_t term; /* 0: this node does not lead */
         struct map steps, due, turns, backlogs, lines;
-        uint64_t n_line_places;             /* ever taken */
+        uint64_t n_line_places;             /* the number of places assigned so far */
         struct list attempts, ready, calls; /* attempts and calls are ordered by age */
         size_t n_attempts, n_calls, n_jobs, n_bytes, n_stuck, n_turns;
         size_t steps_max;
