@@ -181,6 +181,10 @@ follow 'Add a load balancer'
 follow 'Set up alerts'
 on a 'tar -C /srv -c .' | tar -C /srv -x
 section 'Add a load balancer' | sed -n '/^listen /,/^\x60/ { /^\x60/!p }' >haproxy.cfg
+# HAProxy must accept a name that does not resolve. The empty network keeps the lookup from reaching a DNS server.
+sed 's/c\.example\.org/gone.invalid/' haproxy.cfg >unresolved.cfg
+grep -q gone.invalid unresolved.cfg
+unshare --net /usr/sbin/haproxy -c -f unresolved.cfg
 /usr/sbin/haproxy -db -n 500 -f haproxy.cfg &
 sed -i 's/_interval: .*/_interval: 2s/' /srv/monitoring/prometheus.yml
 "$prometheus" --config.file=/srv/monitoring/prometheus.yml --web.listen-address=127.0.0.1:9090 --storage.tsdb.path=metrics --log.level=warn &
