@@ -62,7 +62,6 @@ class Job:
     snoozes: int = 0
     successor: "Job | None" = None  # it was sent with replace while this job was unfinished
     predecessors: list["Job"] = field(default_factory=list)
-    due_earlier: list["Job"] = field(default_factory=list)  # the jobs that were due when its own delay ended
     error: str | None = None
     result: str | None = None
     is_in_line: bool = True  # it was never delayed or delivered, so it has its place by offset
@@ -270,14 +269,11 @@ class Queue:
         return (other for other in self.jobs if other is not job and other.state in UNFINISHED
                 and other.partition == job.partition)
 
-    def is_blocked(self, job: Job, for_certain: bool = False) -> bool:
-        """With a limit per key, a job waits while one with its key runs, or has its place and comes first.
-
-        The key of a delayed job is read after it becomes due, so a job that was due earlier may start meanwhile.
-        """
+    def is_blocked(self, job: Job) -> bool:
+        """With a limit per key, a job waits while one with its key runs, or has its place and comes first."""
         return self.per_key and job.key is not None and any(
             other.key == job.key and (other.state == "running" or other.holds_key() and other.precedes(job))
-            for other in self.rivals(job) if not (for_certain and job in other.due_earlier))
+            for other in self.rivals(job))
 
     def may_await_key(self, job: Job) -> bool:
         """A job that expires during a back-off gives up its key in the background."""
@@ -309,7 +305,7 @@ class Queue:
         """Checks that a worker may get this job, and returns its attempt."""
         require(not self.is_paused, f"{job} was delivered while its group is paused")
         require(job.state == "ready", f"{job} was delivered, but is {job.state}")
-        require(not self.is_blocked(job, for_certain=True), f"{job} was delivered while another job holds its key")
+        require(not self.is_blocked(job), f"{job} was delivered while another job holds its key")
         require(not job.follows_a_run(), f"{job} was delivered while another job with its id is running")
         require(not self.is_at_limit(), f"{job} was delivered beyond the concurrency of {self}")
         for other in self.rivals(job):
@@ -320,7 +316,7 @@ class Queue:
                 is_read = not self.is_fair or other.is_in_line and (other.position or ()) < (job.position or ())
                 is_ordered = other.priority > job.priority and is_read or is_same_line
                 require(not is_ordered or self.may_await_key(other), f"{job} was delivered before {other}")
-        job.state, job.is_in_line, job.due_earlier = "running", False, []
+        job.state, job.is_in_line = "running", False
         return job.attempts
 
     def record(self, job: Job, outcome: str) -> None:
@@ -385,8 +381,6 @@ class Queue:
         return "cancelled" if job.state == "cancelled" else "finished"
 
     def run(self, job: Job) -> str:
-        if job.state == "delayed" and not job.snoozes:
-            job.due_earlier = self.having("ready")
         if job.state in WAITING:
             job.state = "ready"
             return "due"

@@ -61,6 +61,7 @@ struct admission {
         size_t n_spans;
         struct list flights;
         size_t n_flights;
+        struct list waiters;
         struct io_timer retry;
         bool awaits_retry;
         struct retirement retirement;
@@ -80,6 +81,9 @@ static void enqueue(struct group *g) {
 }
 
 static void flight_finish(struct flight *f) {
+        LIST_FOREACH(&f->admission->waiters, w, struct admission_waiter, link)
+                if (w->group_id == f->group_id && w->n_reads_left > 0)
+                        w->n_reads_left--;
         enqueue(flight_group(f));
         f->admission->n_flights--;
         list_remove(&f->link);
@@ -119,6 +123,7 @@ static void on_retry(_unused_ struct io_timer *t, void *userdata) {
                 if (f->has_failed)
                         flight_finish(f);
         admission_continue(a);
+        broker_settle(a->broker);
 }
 
 static bool is_in_flight(struct admission *a, const struct group *g) {
@@ -357,11 +362,8 @@ static int start_job(struct admission *a, const struct group *g) {
         return 0;
 }
 
-void admission_continue(struct admission *a) {
+static void start_next(struct admission *a) {
         struct group *g;
-
-        if (a->broker->stage != BROKER_SERVING || !shard_is_writable(a->shard))
-                return;
 
         while (!a->reading && a->n_flights < FLIGHTS_MAX &&
                (g = list_pop(&a->shard->state->groups.unread, struct group, unread))) {
@@ -373,6 +375,37 @@ void admission_continue(struct admission *a) {
                         return;
                 }
         }
+}
+
+static bool has_read_to_await(struct admission *a, const struct admission_waiter *w) {
+        const struct group *g = groups_find_id(&a->shard->state->groups, w->group_id);
+
+        return g && w->n_reads_left > 0 && (is_in_flight(a, g) || !list_is_empty(&g->unread));
+}
+
+void admission_continue(struct admission *a) {
+        const bool is_active = a->broker->stage == BROKER_SERVING && shard_is_writable(a->shard);
+
+        if (is_active)
+                start_next(a);
+        LIST_FOREACH(&a->waiters, w, struct admission_waiter, link)
+                if (!is_active || !has_read_to_await(a, w)) {
+                        list_remove(&w->link);
+                        w->on_done(w, 0);
+                } else
+                        retry_later(a);
+}
+
+void admission_await(struct admission *a,
+                     const struct group *g,
+                     struct admission_waiter *w,
+                     void (*on_done)(struct admission_waiter *w, int error)) {
+        /* A read that is in progress was planned too early. */
+        *w = (struct admission_waiter){ .group_id = g->id,
+                                        .n_reads_left = is_in_flight(a, g) ? 2 : 1,
+                                        .on_done = on_done };
+        list_append(&a->waiters, &w->link);
+        retry_later(a); /* a node that has stopped leading gets no admission_continue() */
 }
 
 void admission_on_change(struct group *g) {
@@ -401,6 +434,7 @@ int admission_new(struct broker *b,
         a->job.done = job_done;
         a->retry = (struct io_timer){ .on_timer = on_retry, .userdata = a };
         list_init(&a->flights);
+        list_init(&a->waiters);
         retirement_init(&a->retirement, b, s);
         *ret = a;
         return 0;
@@ -410,6 +444,8 @@ struct admission *admission_free(struct admission *a) {
         if (!a)
                 return NULL;
 
+        LIST_FOREACH(&a->waiters, w, struct admission_waiter, link)
+                w->on_done(w, -ECANCELED);
         retirement_done(&a->retirement);
         io_timer_cancel(a->broker->io, &a->retry);
         io_cancel(a->broker->io, &a->job);

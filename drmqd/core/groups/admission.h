@@ -12,11 +12,23 @@
  *      read to end after such a change was written is discarded, and the next one starts when the change has been applied.
  */
 
+#include <stdint.h>
+
+#include "base/list.h"
+
 struct admission;
 struct broker;
 struct coordinator;
 struct group;
 struct shard;
+
+struct admission_waiter {
+        struct list link;
+        uint64_t group_id;
+        unsigned n_reads_left;
+        /* @error is 0, or -ECANCELED if the shard is being freed. */
+        void (*on_done)(struct admission_waiter *w, int error);
+};
 
 /* Returns 0 or -ENOMEM. */
 int admission_new(struct broker *b, struct shard *s, struct coordinator *c, struct admission **ret);
@@ -24,6 +36,12 @@ int admission_new(struct broker *b, struct shard *s, struct coordinator *c, stru
 struct admission *admission_free(struct admission *a);
 /* Call it after an entry has been applied. */
 void admission_continue(struct admission *a);
+/* Waits until the next read of the keys of @g has been applied, has failed, or turns out to be unnecessary. That read
+ * may leave messages unread. Call it from the callback of an applied ask, which admission_continue() follows. */
+void admission_await(struct admission *a,
+                     const struct group *g,
+                     struct admission_waiter *w,
+                     void (*on_done)(struct admission_waiter *w, int error));
 /* Call it when writing a change that may rebuild the keys of @g without counting as a reset (I4). @g may be NULL. */
 void admission_on_change(struct group *g);
 /* Call it when this node has become the leader. */

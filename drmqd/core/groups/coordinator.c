@@ -1023,6 +1023,10 @@ struct dead_letters *coordinator_dead_letters(const struct coordinator *c) {
         return c->dead_letters;
 }
 
+struct admission *coordinator_admission(const struct coordinator *c) {
+        return c->admission;
+}
+
 struct ages *coordinator_ages(const struct coordinator *c) {
         return c->ages;
 }

@@ -62,6 +62,7 @@ int coordinator_new(struct broker *b, struct shard *s, struct coordinator **ret)
 struct coordinator *coordinator_free(struct coordinator *c);
 struct dead_letters *coordinator_dead_letters(const struct coordinator *c);
 struct ages *coordinator_ages(const struct coordinator *c);
+struct admission *coordinator_admission(const struct coordinator *c);
 struct output_watch *coordinator_output_watch(const struct coordinator *c);
 struct idle_sweeper *coordinator_idle_sweeper(const struct coordinator *c);
 

@@ -12,6 +12,7 @@
 #include "base/text/parse.h"
 #include "batch/batch.h"
 #include "drmqd/core/cold/read.h"
+#include "drmqd/core/groups/admission.h"
 #include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/service.h"
 #include "log/reader.h"
@@ -69,6 +70,7 @@ struct job_call {
         struct group_ask ask;
         struct group_barrier barrier;
         struct waiter waiter;
+        struct admission_waiter admission;
         bool is_proposed;
         struct job_cursor next;             /* of a listing */
         void (*handler)(struct request *r); /* job-terms.c: resumes the request */

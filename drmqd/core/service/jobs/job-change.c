@@ -239,6 +239,28 @@ static const char *outcome_of(Drmq__Proto__JobAction action, enum group_result r
         }
 }
 
+static void on_admitted(struct admission_waiter *w, int error) {
+        struct job_call *call = CONTAINER_OF(w, struct job_call, admission);
+
+        if (error < 0)
+                fail(call, error);
+        else
+                respond(call);
+}
+
+/* A group with keys cannot lease a job before the leader has read its key. The response waits for that read, because
+ * a worker could otherwise get a lower priority, or a later job of the key, after the job was reported as due. */
+static bool awaits_keys(struct job_call *call) {
+        const struct group *g =
+                groups_find(&call->shard->state->groups, call->partition_id, call->group);
+
+        if (action_of(call) != DRMQ__PROTO__JOB_ACTION__JOB_RUN || !g || !g->keys)
+                return false;
+        admission_await(
+                coordinator_admission(call->shard->coordinator), g, &call->admission, on_admitted);
+        return true;
+}
+
 static void on_applied(struct group_ask *ask, int error, const uint8_t *results) {
         struct job_call *call = CONTAINER_OF(ask, struct job_call, ask);
 
@@ -253,7 +275,8 @@ static void on_applied(struct group_ask *ask, int error, const uint8_t *results)
                         count_change(call);
                 item->outcome = outcome_of(action_of(call), *results++);
         }
-        respond(call);
+        if (!awaits_keys(call))
+                respond(call);
 }
 
 /* A group notices an expiry only when it would deliver the job. */
