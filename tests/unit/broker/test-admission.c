@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* I1 of drmqd/core/groups/admission.h, while a group's settings change. */
+/* drmqd/core/groups/admission.h: I1 while a group's settings change, and the requests that wait for a read. */
 
 #include "drmq.h"
 #include "drmqd/core/node/route.h"
@@ -98,4 +98,47 @@ TEST(the_order_survives_a_change_of_the_fairness_of_one_queue) {
 
 TEST(the_order_survives_a_change_of_the_limit_per_key) {
         toggle(DRMQ_GROUP_FAIR, "g", DRMQ_GROUP_PER_KEY);
+}
+
+static void send_delayed(struct broker_client *c, uint64_t id) {
+        const Drmq__Proto__ProduceRequest q = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
+        _cleanup_(slice_done) struct slice batch = broker_batch(-1, 0, 0, 1, 10);
+        const int64_t now_ms = shard_now_ms(broker_find_shard(c->fixture->broker, 1));
+        const struct produce_slice row = { .partition_id = le64_of(id),
+                                           .not_before_ms = le64_of((uint64_t) now_ms + 3600000),
+                                           .batch_bytes = le32_of((uint32_t) batch.size) };
+
+        expect_success(c, broker_client_send(c, FRAME_PRODUCE, &q, &row, sizeof(row), &batch, 1));
+}
+
+TEST(a_job_can_be_leased_as_soon_as_it_is_reported_as_due) {
+        for (uint64_t seed = 1; seed <= N_SEEDS; seed++) {
+                Drmq__Proto__JobChangeRequest q = DRMQ__PROTO__JOB_CHANGE_REQUEST__INIT;
+                uint64_t offset = 1, first, last;
+                struct broker_fixture f;
+                struct broker_client c;
+                const struct group *g;
+
+                broker_fixture_init(&f, seed);
+                broker_fixture_start(&f);
+                broker_client_connect(&c, &f);
+                expect_success(&c, store(&c, (char *) "g", DRMQ_GROUP_PER_KEY, 1));
+                q.partition_id = broker_client_topic(&c, "t", 1);
+                g = join(&c, q.partition_id);
+                (void) broker_client_produce(&c, q.partition_id, 1, 10); /* fills the window */
+                send_delayed(&c, q.partition_id);
+                (void) broker_client_produce(&c, q.partition_id, 1, 10);
+                if (seed % 2 == 0) /* otherwise, the last message is still being read */
+                        broker_fixture_run(&f, USEC_PER_SEC);
+
+                q.action = DRMQ__PROTO__JOB_ACTION__JOB_RUN;
+                q.group = (char *) "g";
+                q.offset = &offset;
+                q.n_offset = 1;
+                expect_success(&c, broker_client_send(&c, FRAME_JOB_CHANGE, &q, NULL, 0, NULL, 0));
+                ASSERT_TRUE(group_keys_next_run(g, 0, &first, &last));
+                ASSERT_EQ(first, offset);
+                broker_client_end(&c);
+                broker_fixture_done(&f);
+        }
 }
