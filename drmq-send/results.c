@@ -10,25 +10,25 @@
 #include "cli/exit-code.h"
 #include "cli/interrupt.h"
 
-#define RUNS_MAX 1000000u
+#define RANGES_MAX 1000000u
 #define ERROR_BYTES_MAX 1024u
 
 void results_note(struct results *rs, const struct drmq_delivery *d) {
-        char *topic = rs->n < RUNS_MAX && grow(rs->runs, rs->n_allocated, rs->n + 1)
+        char *topic = rs->n < RANGES_MAX && grow(rs->ranges, rs->n_allocated, rs->n + 1)
                               ? mem_strdup(d->topic)
                               : NULL;
 
         if (topic)
-                rs->runs[rs->n++] =
-                        (struct result_run){ topic, d->partition, d->n_messages, d->base_offset };
+                rs->ranges[rs->n++] =
+                        (struct result_range){ topic, d->partition, d->n_messages, d->base_offset };
         else
                 rs->error = -ENOMEM;
 }
 
 void results_done(struct results *rs) {
         for (size_t i = 0; i < rs->n; i++)
-                mem_free(rs->runs[i].topic);
-        mem_free(rs->runs);
+                mem_free(rs->ranges[i].topic);
+        mem_free(rs->ranges);
 }
 
 /* Each result begins on a new line. Otherwise the JSON results 1 and 2 would read as 12. */
@@ -90,19 +90,23 @@ int results_print(const struct results *rs, drmq_client *c, uint64_t wait_usec) 
                 return EXIT_PARTLY;
         }
         for (size_t k = 0; k < rs->n; k++)
-                for (uint32_t i = 0; i < rs->runs[k].n; i++) {
-                        const struct result_run *run = rs->runs + k;
+                for (uint32_t i = 0; i < rs->ranges[k].n; i++) {
+                        const struct result_range *range = rs->ranges + k;
                         char job[TOPIC_NAME_MAX + 64];
                         drmq_operation *op = NULL;
-                        int r = operation_await_result(
-                                c, run->topic, run->partition, run->offset + i, wait_usec, &op);
+                        int r = operation_await_result(c,
+                                                       range->topic,
+                                                       range->partition,
+                                                       range->offset + i,
+                                                       wait_usec,
+                                                       &op);
 
                         (void) snprintf(job,
                                         sizeof(job),
                                         "Job %" PRIu32 ":%" PRIu64 " of topic %s",
-                                        run->partition,
-                                        run->offset + i,
-                                        run->topic);
+                                        range->partition,
+                                        range->offset + i,
+                                        range->topic);
                         r = r < 0 ? log_oom() : print_one(c, job, op);
                         drmq_operation_free(op);
                         if (r < 0)

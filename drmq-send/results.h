@@ -7,11 +7,11 @@
 
 /* Start with {}. */
 struct results {
-        struct result_run {
+        struct result_range {
                 char *topic;
                 uint32_t partition, n;
                 uint64_t offset;
-        } * runs;
+        } * ranges;
         size_t n, n_allocated;
         int error;
 };

@@ -4,7 +4,7 @@
  * "drmqctl cluster rotate". It takes the nodes through the phases of drmqd/rotation.h, and keeps no state itself.
  *
  *  I1  A new key goes only to the addresses of current members, over TLS.
- *  I2  The local node gets the new key first and drops the old one last, so an interrupted run can be repeated.
+ *  I2  The local node gets the new key first and drops the old one last, so an interrupted command can be repeated.
  */
 
 #include <inttypes.h>
@@ -30,7 +30,7 @@ struct member {
         struct rotation_state state;
 };
 
-struct run {
+struct invocation {
         struct view *view;
         const struct rotate_options *options;
         enum key_kind kind;
@@ -41,7 +41,7 @@ struct run {
         bool has_old_nodes;
 };
 
-static int list_members(struct run *x) {
+static int list_members(struct invocation *x) {
         const struct drmq_cluster_info *info;
         const int r = drmq_nodes(x->view->client, &info);
 
@@ -75,8 +75,11 @@ static int list_members(struct run *x) {
 }
 
 /* Each call has its own connection, because a phase may end the login that the previous one used. */
-static void
-call(struct run *x, struct member *m, enum rotation_phase phase, const char *id, const char *key) {
+static void call(struct invocation *x,
+                 struct member *m,
+                 enum rotation_phase phase,
+                 const char *id,
+                 const char *key) {
         _cleanup_(drmq_client_freep) drmq_client *other = NULL;
         const struct rotation_call request = { m->id, x->kind, phase, id, key };
         struct rotation_state s = {};
@@ -111,7 +114,7 @@ call(struct run *x, struct member *m, enum rotation_phase phase, const char *id,
         m->state.key = setup_text("%s", s.key);
 }
 
-static void survey(struct run *x, enum key_kind kind) {
+static void survey(struct invocation *x, enum key_kind kind) {
         x->kind = kind;
         x->name = key_kind_name(kind);
         for (struct member *m = x->members; m < x->members + x->n; m++) {
@@ -127,7 +130,7 @@ static const char *target_of(const struct member *m) {
 }
 
 /* Backups then know the old key's id, so a cluster that is restored with that key can report it. */
-static void note_retired(const struct run *x) {
+static void note_retired(const struct invocation *x) {
         const char *id = x->members->state.current;
         const int r = !x->has_old_nodes && id[0] && !streq(id, target_of(x->members))
                               ? drmq_config_set(x->view->client,
@@ -143,8 +146,8 @@ static void note_retired(const struct run *x) {
 }
 
 /* Runs a phase on the members from @first to before @end. With --force, the nodes that have not reported are left
- * out. Any other failure stops the run. */
-static int run_phase(struct run *x, enum rotation_phase phase, size_t first, size_t end) {
+ * out. Any other failure stops the command. */
+static int run_phase(struct invocation *x, enum rotation_phase phase, size_t first, size_t end) {
         const char *id = target_of(x->members), *key = x->members->state.key;
         bool has_failed = false;
 
@@ -167,7 +170,7 @@ static int run_phase(struct run *x, enum rotation_phase phase, size_t first, siz
                 x->name);
 }
 
-static int create_key(struct run *x, const char *certificates) {
+static int create_key(struct invocation *x, const char *certificates) {
         const char *key = NULL;
 
         for (const struct member *m = x->members; m < x->members + x->n; m++)
@@ -209,7 +212,7 @@ static int revoke_join_tokens(drmq_client *c) {
         }
 }
 
-static int start(struct run *x, const char *certificates) {
+static int start(struct invocation *x, const char *certificates) {
         const struct rotation_state *own = &x->members->state;
         int r = own->is_unfinished ? 0 : create_key(x, certificates);
 
@@ -229,7 +232,7 @@ static int start(struct run *x, const char *certificates) {
 }
 
 /* Returns 1 if the local node can finish a rotation, and 0 if there is none. */
-static int check_started(const struct run *x) {
+static int check_started(const struct invocation *x) {
         const struct member *own = x->members, *other = NULL;
         bool is_started = false;
 
@@ -258,7 +261,7 @@ static int check_started(const struct run *x) {
         return is_started;
 }
 
-static int finish(struct run *x) {
+static int finish(struct invocation *x) {
         int r = check_started(x);
 
         if (r <= 0)
@@ -292,7 +295,7 @@ static int finish(struct run *x) {
         return 0;
 }
 
-static int show(struct run *x) {
+static int show(struct invocation *x) {
         static const struct output_column columns[] = {
                 { "KEY", "key", OUTPUT_TEXT },     { "NODE", "node", OUTPUT_NUMBER },
                 { "STATE", "state", OUTPUT_TEXT }, { "IN USE", "in_use", OUTPUT_TEXT },
@@ -323,7 +326,7 @@ static int show(struct run *x) {
         return view_show(x->view, o) ?: has_failed ? -EIO : 0;
 }
 
-static int rotate(struct run *x, enum key_kind kind, const char *certificates) {
+static int rotate(struct invocation *x, enum key_kind kind, const char *certificates) {
         const struct rotation_state *own = &x->members->state;
         const char *why;
 
@@ -344,7 +347,7 @@ static int rotate(struct run *x, enum key_kind kind, const char *certificates) {
 }
 
 int setup_rotate(const struct machine *m, struct view *v, const struct rotate_options *o) {
-        struct run x = { .view = v, .options = o };
+        struct invocation x = { .view = v, .options = o };
         int r = list_members(&x), result = 0;
 
         if (r < 0 || !x.members)

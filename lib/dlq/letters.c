@@ -155,41 +155,43 @@ static int consumer_start(drmq_client *c, const struct dead_topic *t, drmq_consu
 }
 
 /* Letters of one partition that are all left, or all redriven, retried or deleted. */
-struct known_run {
+struct known_range {
         uint32_t partition;
         uint64_t first, end;
         bool is_left;
 };
 
 /* Return: 1 the letter is left; 0 it is not; an error. */
-static int
-is_left(drmq_client *c, const struct dead_topic *t, const drmq_message *m, struct known_run *run) {
+static int is_left(drmq_client *c,
+                   const struct dead_topic *t,
+                   const drmq_message *m,
+                   struct known_range *range) {
         const uint32_t partition = drmq_message_partition(m);
         const uint64_t offset = drmq_message_offset(m);
 
         if (!t->mixed_end || partition >= t->n_partitions || offset >= t->mixed_end[partition])
                 return 1;
-        if (partition != run->partition || offset < run->first || offset >= run->end) {
+        if (partition != range->partition || offset < range->first || offset >= range->end) {
                 struct drmq_group_why why;
                 const int r = drmq_group_why(c, REDRIVE_GROUP, t->name, partition, offset, &why);
 
                 if (r < 0)
                         return r;
-                *run = (struct known_run){
+                *range = (struct known_range){
                         partition,
                         offset,
                         why.last_offset + 1,
                         !streq(why.state, "done") && !streq(why.state, "cancelled"),
                 };
         }
-        return run->is_left;
+        return range->is_left;
 }
 
 int dead_letters_read(drmq_client *c,
                       const struct dead_topic *t,
                       dead_letter_visitor_t each,
                       void *userdata) {
-        struct known_run run = {};
+        struct known_range range = {};
         drmq_consumer *k = NULL;
         int r = consumer_start(c, t, &k);
 
@@ -202,7 +204,7 @@ int dead_letters_read(drmq_client *c,
                 for (int i = 0; r == 0 && i < n; i++) {
                         const drmq_message *m = drmq_consumer_message(k, (size_t) i);
 
-                        r = is_left(c, t, m, &run);
+                        r = is_left(c, t, m, &range);
                         if (r > 0)
                                 r = each(m, userdata);
                 }
@@ -259,7 +261,7 @@ static int search_letter(const drmq_message *m, void *userdata) {
         const uint32_t place = drmq_message_partition(m);
         struct search *s = userdata;
         uint64_t partition, id, offset, last;
-        struct known_run run = {};
+        struct known_range range = {};
         int r = 0;
 
         if (s->n_left-- == 0)
@@ -280,7 +282,7 @@ static int search_letter(const drmq_message *m, void *userdata) {
         s->is_found = true;
         describe_letter(m, s->match);
         if (place >= s->topic->n_partitions || drmq_message_offset(m) >= s->topic->first[place])
-                r = is_left(s->client, s->topic, m, &run);
+                r = is_left(s->client, s->topic, m, &range);
         s->match->is_removed = r == 0;
         return r;
 }

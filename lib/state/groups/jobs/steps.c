@@ -12,7 +12,7 @@
 /* As the step of a postmark. */
 #define FENCE UINT64_MAX
 
-struct tally_run {
+struct tally_range {
         struct step_node by_place; /* partition id, first offset */
         struct list link;
         struct batch_tally *tally;
@@ -59,7 +59,7 @@ void steps_init(struct steps *x) {
         list_init(&x->active);
         map_init(&x->postmarks, key_compare);
         map_init(&x->tallies, key_compare);
-        map_init(&x->runs, key_compare);
+        map_init(&x->ranges, key_compare);
         map_init(&x->marks, key_compare);
         list_init(&x->changed);
 }
@@ -108,10 +108,10 @@ struct batch_tally *tally_find(const struct state *s, uint64_t source_id, uint64
 }
 
 static void tally_free(struct state *s, struct batch_tally *t) {
-        struct tally_run *run;
+        struct tally_range *range;
 
-        while ((run = list_pop(&t->runs, struct tally_run, link)))
-                node_free(&s->steps.runs, &run->by_place);
+        while ((range = list_pop(&t->ranges, struct tally_range, link)))
+                node_free(&s->steps.ranges, &range->by_place);
         offsets_done(&t->open);
         list_remove(&t->changed);
         mem_free(t->group);
@@ -127,32 +127,33 @@ tally_new(struct state *s, const uint64_t *key, struct partition *p, char **grou
                 t->partition = p;
                 t->group = TAKE_PTR(*group);
                 offsets_init(&t->open);
-                list_init(&t->runs);
+                list_init(&t->ranges);
                 list_init(&t->changed);
         }
         return t;
 }
 
 struct batch_tally *tally_of(const struct state *s, uint64_t partition_id, uint64_t offset) {
-        const struct tally_run *run =
-                (void *) map_find_le(&s->steps.runs, KEY(partition_id, offset));
+        const struct tally_range *range =
+                (void *) map_find_le(&s->steps.ranges, KEY(partition_id, offset));
 
-        return run && run->by_place.key[0] == partition_id && offsets_has(&run->tally->open, offset)
-                       ? run->tally
+        return range && range->by_place.key[0] == partition_id &&
+                               offsets_has(&range->tally->open, offset)
+                       ? range->tally
                        : NULL;
 }
 
 /* Notes that consecutive jobs of @t begin at @first. */
 static int tally_index(struct state *s, struct batch_tally *t, uint64_t first) {
-        struct tally_run *run =
-                node_get(&s->steps.runs, KEY(t->partition->id, first), sizeof(*run));
+        struct tally_range *range =
+                node_get(&s->steps.ranges, KEY(t->partition->id, first), sizeof(*range));
 
-        if (!run)
+        if (!range)
                 return -ENOMEM;
-        if (run->tally)
+        if (range->tally)
                 return -EBADMSG;
-        run->tally = t;
-        list_append(&t->runs, &run->link);
+        range->tally = t;
+        list_append(&t->ranges, &range->link);
         return 0;
 }
 
@@ -168,7 +169,7 @@ skip_expired(const struct partition *p, const struct group *g, uint64_t at, int6
         return n ? MIN(live, CONTAINER_OF(n, struct lease, by_offset)->first) : live;
 }
 
-/* I4. Returns the first pending job from @at on and the end of its run, or UINT64_MAX. */
+/* I4. Returns the first pending job from @at on and the end of its range, or UINT64_MAX. */
 static uint64_t next_pending(const struct state *s,
                              struct batch_tally *t,
                              uint64_t at,
@@ -239,11 +240,11 @@ static void tally_touch(struct state *s, struct batch_tally *t) {
 void steps_on_jobs(struct state *s, const struct partition *p, uint64_t first, uint64_t end) {
         if (first >= end)
                 return;
-        for (const struct map_node *n = map_find_le(&s->steps.runs, KEY(p->id, first))
-                                                ?: map_first(&s->steps.runs);
+        for (const struct map_node *n = map_find_le(&s->steps.ranges, KEY(p->id, first))
+                                                ?: map_first(&s->steps.ranges);
              n && key_compare(KEY(p->id, end), n) > 0;
              n = map_next(n))
-                tally_touch(s, ((const struct tally_run *) n)->tally);
+                tally_touch(s, ((const struct tally_range *) n)->tally);
 }
 
 /* ---- Marks ---- */
@@ -523,9 +524,9 @@ void tally_write_retry(struct byte_writer *w,
 }
 
 bool tallies_have_partition(const struct state *s, uint64_t partition_id) {
-        const struct tally_run *run = (void *) map_find_ge(&s->steps.runs, KEY(partition_id));
+        const struct tally_range *range = (void *) map_find_ge(&s->steps.ranges, KEY(partition_id));
 
-        return run && run->by_place.key[0] == partition_id;
+        return range && range->by_place.key[0] == partition_id;
 }
 
 int steps_on_acked(struct group *g, uint64_t first, uint64_t last) {

@@ -55,7 +55,7 @@ struct batch_tally {
         char *group;
         uint64_t total;
         struct offsets open;
-        struct list runs;
+        struct list ranges;
         uint64_t hint; /* the leader's: where a job was last found to be pending */
         struct list changed;
 };
@@ -64,7 +64,7 @@ struct steps {
         size_t n_sources;
         struct list active; /* sources that may have steps that the leader has not seen */
         struct map postmarks, tallies;
-        struct map runs; /* an index that leads from a job to its tally */
+        struct map ranges; /* an index that leads from a job to its tally */
         struct map marks;
         /* The leader's notes. */
         struct list changed; /* I5 */

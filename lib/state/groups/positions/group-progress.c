@@ -10,16 +10,16 @@
         ((unsigned) (GROUP_NO_BREAKER | GROUP_CONFIGURED_LEASE | GROUP_CONFIGURED_TRIES))
 
 /* These numbers are stored. Records are sorted by kind, and then by offset. */
-enum run_kind {
-        RUN_FINISHED = 0,
-        RUN_LATE = 1,
-        RUN_EARLY = 2,
-        RUN_WAITING = 3,
-        RUN_FAILURE = 4,
-        RUN_SNOOZES = 5,
+enum range_kind {
+        RANGE_FINISHED = 0,
+        RANGE_LATE = 1,
+        RANGE_EARLY = 2,
+        RANGE_WAITING = 3,
+        RANGE_FAILURE = 4,
+        RANGE_SNOOZES = 5,
 };
 
-struct run {
+struct range {
         uint64_t kind, first, end;
         struct waiting waiting; /* only its counts and due time */
         struct failure failure;
@@ -33,7 +33,7 @@ struct sink {
         struct byte_writer *writer;
         struct byte_reader reader;
         size_t n_bytes; /* of the reader at its start */
-        struct run last;
+        struct range last;
         bool is_full;
 };
 
@@ -45,7 +45,7 @@ static void put(struct sink *s, uint64_t value) {
 }
 
 /* Returns false if there is no use in going on. */
-static bool put_run(struct sink *s, const struct run *r) {
+static bool put_range(struct sink *s, const struct range *r) {
         s->is_full = (s->writer ? s->writer->size : s->n_bytes - byte_reader_left(&s->reader)) >
                      GROUP_PROGRESS_BYTES;
         if (s->is_full || s->reader.failed)
@@ -54,14 +54,14 @@ static bool put_run(struct sink *s, const struct run *r) {
         put(s, r->first - (r->kind == s->last.kind ? s->last.end : 0));
         put(s, r->end - r->first - 1);
         s->last = *r;
-        if (r->kind == RUN_WAITING) {
+        if (r->kind == RANGE_WAITING) {
                 put(s, r->waiting.n_deliveries);
                 put(s, r->waiting.n_failures);
                 put(s, (uint64_t) r->waiting.due_ms);
-        } else if (r->kind == RUN_SNOOZES) {
+        } else if (r->kind == RANGE_SNOOZES) {
                 put(s, r->n_snoozes);
                 put(s, r->waiting.is_snoozed);
-        } else if (r->kind == RUN_FAILURE) {
+        } else if (r->kind == RANGE_FAILURE) {
                 const uint8_t *text;
 
                 put(s, r->failure.kind);
@@ -76,17 +76,17 @@ static bool put_run(struct sink *s, const struct run *r) {
         return true;
 }
 
-static void put_set(struct sink *s, enum run_kind kind, struct offsets *set, uint64_t from) {
-        for (struct run r = { .kind = kind, .end = from };
+static void put_set(struct sink *s, enum range_kind kind, struct offsets *set, uint64_t from) {
+        for (struct range r = { .kind = kind, .end = from };
              set && (r.first = offsets_next(set, r.end)) != UINT64_MAX;) {
                 r.end = offsets_next_gap(set, r.first);
-                if (!put_run(s, &r))
+                if (!put_range(s, &r))
                         return;
         }
 }
 
 /* Finds the next unfinished offsets from @at on that are in one lease or waiting run (I1). */
-static bool next_waiting(struct group *g, uint64_t at, struct run *ret) {
+static bool next_waiting(struct group *g, uint64_t at, struct range *ret) {
         while (at < g->next_offset) {
                 const uint64_t first = offsets_next_gap(&g->done, at);
                 const struct map_node *lease = map_find_ge(&g->leases, &first),
@@ -95,7 +95,7 @@ static bool next_waiting(struct group *g, uint64_t at, struct run *ret) {
                 const struct lease *l = group_lease(g, first);
 
                 if (w || l) {
-                        *ret = (struct run){ .kind = RUN_WAITING, .first = first };
+                        *ret = (struct range){ .kind = RANGE_WAITING, .first = first };
                         ret->waiting = w ? *w
                                          : (struct waiting){ .last = l->last,
                                                              .n_deliveries = l->delivery,
@@ -115,13 +115,13 @@ static bool next_waiting(struct group *g, uint64_t at, struct run *ret) {
 }
 
 static void put_waiting(struct sink *s, struct group *g) {
-        for (struct run r = { .end = g->first_offset }, next; next_waiting(g, r.end, &r);) {
+        for (struct range r = { .end = g->first_offset }, next; next_waiting(g, r.end, &r);) {
                 while (next_waiting(g, r.end, &next) && next.first == r.end &&
                        next.waiting.n_deliveries == r.waiting.n_deliveries &&
                        next.waiting.n_failures == r.waiting.n_failures &&
                        next.waiting.due_ms == r.waiting.due_ms)
                         r.end = next.end; /* I2 */
-                if (!put_run(s, &r))
+                if (!put_range(s, &r))
                         return;
         }
 }
@@ -151,20 +151,21 @@ static void put_group(struct sink *s, struct group *g) {
                 put(s, g->n_resets);
         else if (byte_reader_uleb(&s->reader) > g->n_resets)
                 s->reader.failed = true;
-        put_set(s, RUN_FINISHED, &g->done, g->first_offset);
-        put_set(s, RUN_LATE, jobs_marks(g, MARK_LATE), 0);
-        put_set(s, RUN_EARLY, jobs_marks(g, MARK_EARLY), g->first_offset);
+        put_set(s, RANGE_FINISHED, &g->done, g->first_offset);
+        put_set(s, RANGE_LATE, jobs_marks(g, MARK_LATE), 0);
+        put_set(s, RANGE_EARLY, jobs_marks(g, MARK_EARLY), g->first_offset);
         put_waiting(s, g);
         for (uint64_t at = 0; (at = failures_next(g, at)) != UINT64_MAX; at++)
-                if (!put_run(s,
-                             &(struct run){
-                                     RUN_FAILURE, at, at + 1, .failure = *failures_find(g, at) }))
+                if (!put_range(
+                            s,
+                            &(struct range){
+                                    RANGE_FAILURE, at, at + 1, .failure = *failures_find(g, at) }))
                         return;
         for (uint64_t at = 0; (at = snoozes_next(g, at)) != UINT64_MAX; at++) {
-                struct run r = { RUN_SNOOZES, at, at + 1, .n_snoozes = snoozes_of(g, at) };
+                struct range r = { RANGE_SNOOZES, at, at + 1, .n_snoozes = snoozes_of(g, at) };
 
                 r.waiting.is_snoozed = waiting_is_snoozed(group_waiting(g, at));
-                if (!put_run(s, &r))
+                if (!put_range(s, &r))
                         return;
         }
 }
@@ -217,24 +218,24 @@ static uint64_t take_head(struct byte_reader *b, struct group *g) {
 }
 
 /* Replaces @r by the record after it. Returns false at the end, or if @b has failed. */
-static bool take_run(struct byte_reader *b, struct run *r) {
+static bool take_range(struct byte_reader *b, struct range *r) {
         const uint64_t previous = r->kind;
 
         if (byte_reader_left(b) == 0)
                 return false;
-        r->kind = take(b, previous, RUN_SNOOZES);
+        r->kind = take(b, previous, RANGE_SNOOZES);
         r->first = (r->kind == previous ? r->end : 0) + take(b, 0, OFFSET_MAX);
-        r->end = r->first + 1 + take(b, 0, r->kind >= RUN_FAILURE ? 0 : OFFSET_MAX);
+        r->end = r->first + 1 + take(b, 0, r->kind >= RANGE_FAILURE ? 0 : OFFSET_MAX);
         b->failed |= r->end > OFFSET_MAX;
-        if (r->kind == RUN_WAITING) {
+        if (r->kind == RANGE_WAITING) {
                 r->waiting.n_deliveries = (uint32_t) take(b, 0, UINT32_MAX - 1);
                 r->waiting.n_failures = (uint32_t) take(b, 0, UINT32_MAX - 1);
                 r->waiting.due_ms = (int64_t) take(b, 0, INT64_MAX);
                 r->waiting.state = r->waiting.due_ms > 0 ? WAITING_DELAYED : WAITING_READY;
-        } else if (r->kind == RUN_SNOOZES) {
+        } else if (r->kind == RANGE_SNOOZES) {
                 r->n_snoozes = (uint32_t) take(b, 1, UINT32_MAX);
                 r->waiting.is_snoozed = take(b, 0, 1);
-        } else if (r->kind == RUN_FAILURE) {
+        } else if (r->kind == RANGE_FAILURE) {
                 r->failure.kind = (enum failure_kind) take(b, 0, FAILURE_REASON);
                 r->failure.exit_status = (uint32_t) take(b, 0, UINT32_MAX);
                 r->failure.n_text = (size_t) take(b, 0, FAILURE_BYTES_MAX);
@@ -248,21 +249,21 @@ bool group_progress_is_valid(const uint8_t *p, size_t n) {
 
         byte_reader_init(&b, p, n);
         (void) take_head(&b, &(struct group){});
-        for (struct run r = {}; take_run(&b, &r);)
+        for (struct range r = {}; take_range(&b, &r);)
                 ;
         return !b.failed;
 }
 
 size_t group_progress_size_without_snoozes(const uint8_t *p, size_t n) {
         struct byte_reader b;
-        struct run r = {};
+        struct range r = {};
         size_t n_left;
 
         byte_reader_init(&b, p, n);
         (void) take_head(&b, &(struct group){});
         do
                 n_left = byte_reader_left(&b);
-        while (take_run(&b, &r) && r.kind < RUN_SNOOZES);
+        while (take_range(&b, &r) && r.kind < RANGE_SNOOZES);
         return n - n_left;
 }
 
@@ -315,22 +316,22 @@ static int make_snoozed(struct group *g, uint64_t offset) {
         return waiting_cut(g, w, offset, offset) ?: waiting_add(g, &snoozed);
 }
 
-static int apply_run(struct group *g, const struct run *r, unsigned *n_taken) {
+static int apply_range(struct group *g, const struct range *r, unsigned *n_taken) {
         const uint64_t first = MAX(r->first, g->first_offset), end = MIN(r->end, g->next_offset);
         const struct waiting *w = group_waiting(g, first);
 
-        if (r->kind == RUN_LATE)
+        if (r->kind == RANGE_LATE)
                 return jobs_mark(g, MARK_LATE, r->first, r->end);
         if (first >= end)
                 return 0;
         switch (r->kind) {
-        case RUN_FINISHED:
+        case RANGE_FINISHED:
                 return group_finish_ready(g, first, end - 1);
-        case RUN_EARLY:
+        case RANGE_EARLY:
                 return release(g, first, end, n_taken) ?: jobs_mark(g, MARK_EARLY, first, end);
-        case RUN_WAITING:
+        case RANGE_WAITING:
                 return release(g, first, end, n_taken) ?: make_waiting(g, first, end, r->waiting);
-        case RUN_SNOOZES:
+        case RANGE_SNOOZES:
                 if (w && r->waiting.is_snoozed && make_snoozed(g, first) < 0)
                         return -ENOMEM;
                 return snoozes_add(g, first, first, r->n_snoozes);
@@ -373,7 +374,7 @@ int group_progress_apply(struct group *g, const uint8_t *p, size_t n) {
         group_limits_impose(g);
         jobs_forget(g, MARK_LATE);
         r = advance(g, MIN(next_offset, partition_stable_offset(g->partition)));
-        for (struct run run = {}; r >= 0 && take_run(&b, &run);)
-                r = apply_run(g, &run, &n_taken);
+        for (struct range range = {}; r >= 0 && take_range(&b, &range);)
+                r = apply_range(g, &range, &n_taken);
         return r;
 }
