@@ -139,7 +139,7 @@ void mirror_draw(struct engine *m, bool is_final) {
 }
 
 void mirror_kick(struct engine *m) {
-        /* Without memory, the next event tries again. */
+        /* If an allocation fails, the next event tries again. */
         (void) io_timer_set(io_loop_io(m->target->loop), &m->kick, /* deadline_usec= */ 0);
 }
 

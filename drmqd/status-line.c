@@ -89,7 +89,7 @@ void status_line_on_event(struct status_line *l) {
                 return;
 
         /* The timer is set one interval late. On a node with regular events, such as heartbeats, an event
-         * does the update first and the timer adds no wake-up. Without memory, the next event does it. */
+         * does the update first and the timer adds no wake-up. If an allocation fails, the next event does it. */
         if (io_now(l->io) >= l->next_usec)
                 update(l);
         else if (!heap_node_is_linked(&l->timer.node))

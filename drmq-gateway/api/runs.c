@@ -86,7 +86,7 @@ static json_t *ms_if(bool is_known, uint64_t usec) {
         return is_known ? json_real((double) usec / 1000) : json_null();
 }
 
-/* Takes @item. Without memory, the list becomes NULL, and so does the response that is made of it. */
+/* Takes @item. If an allocation fails, the list becomes NULL, and so does the response that is made of it. */
 static void append(json_t **list, json_t *item) {
         if (json_array_append_new(*list, item) < 0)
                 json_decref(TAKE_PTR(*list));

@@ -92,7 +92,7 @@ static void fail_stream(struct connection *c, int r) {
                      r == -ENXIO ? "the host name is unknown" : strerrordesc_np(-r));
 }
 
-/* Without memory for the timer, the call would never end. */
+/* If the timer were not set, the call would never end. */
 static void set_timer(struct connection *c, usec_t deadline_usec) {
         if (io_timer_set(io_of(c), &c->timer, deadline_usec) < 0) {
                 (void) log_oom();

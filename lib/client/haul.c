@@ -150,7 +150,7 @@ static int add_deliveries(struct haul *h,
         return 0;
 }
 
-/* Without memory, the ids stay unknown. */
+/* If an allocation fails, the ids stay unknown. */
 static void add_ids(struct haul *h, size_t first, ProtobufCBinaryData ids) {
         struct haul_batch *b = ids.len > 0 ? mem_alloc0(sizeof(*b) + ids.len) : NULL;
         struct byte_reader r;

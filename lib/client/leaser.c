@@ -111,7 +111,7 @@ static int cleanup_compare(const void *a, const void *b) {
                CMP(x->receipt.run.first_offset, y->receipt.run.first_offset);
 }
 
-/* Settles the items from @first on by their fates, returns those that have none, and drops them. Without memory, their
+/* Settles the items from @first on by their fates, returns those that have none, and drops them. If an allocation fails, their
  * leases run out. */
 static void settle_from(struct leaser *v, struct haul *h, size_t first) {
         _cleanup_(mem_freep) struct receipt *receipts =

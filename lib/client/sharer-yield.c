@@ -20,7 +20,7 @@
 #define YIELD_USEC_PER_PARTITION 500u
 
 static void ask_later(struct sharer *s, usec_t usec) {
-        /* Without memory for the timer, this member processes the messages itself. */
+        /* If the timer cannot be set, this member processes the messages itself. */
         (void) io_timer_set(s->io, &s->yield.timer, usec_add(io_now(s->io), usec));
 }
 

@@ -70,7 +70,7 @@ static bool table_has_paid_off(const struct row_table *t) {
         return t->n_served_rows >= t->n_rows / 4;
 }
 
-/* Without memory for the timer, the tables stay until they have to make room. */
+/* If the timer cannot be set, the tables stay until they have to make room. */
 static void set_timer(struct row_cache *c) {
         (void) io_timer_set(c->io, &c->timer, usec_add(io_now(c->io), ROW_CACHE_IDLE_USEC));
 }

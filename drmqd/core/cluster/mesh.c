@@ -105,7 +105,7 @@ static bool is_large(const struct mesh *m) {
                (n > m->mesh_nodes && c->feature_level >= FEATURE_LEVEL_GOSSIP);
 }
 
-/* Without memory, the next event tries again. */
+/* If an allocation fails, the next event tries again. */
 static void set_timer(struct mesh *m) {
         const usec_t due = MIN(gossip_deadline(m->gossip), m->search_usec);
 
@@ -222,7 +222,7 @@ bool mesh_reports_up(const struct mesh *m, uint64_t node_id) {
 
 void mesh_on_link(struct mesh *m, uint64_t node_id, bool is_up) {
         m->n_links = is_up ? m->n_links + 1 : m->n_links - 1;
-        /* Without memory for a node that is not known yet, others gossip with it. */
+        /* If there is no memory to record a new node, the other nodes gossip with it. */
         (void) gossip_on_link(m->gossip, io_now(m->broker->io), node_id, is_up);
         set_timer(m);
 }

@@ -158,7 +158,7 @@ static void divide_pool(struct cold_cache *c, struct pool *p) {
 /* ---- Downloads ---- */
 
 static void wake_at(struct cold_cache *c, usec_t usec) {
-        /* Without memory for the timer, the next read sets it. */
+        /* If the timer cannot be set, the next read sets it. */
         if (usec < c->timer_usec && io_timer_set(c->io, &c->timer, usec) >= 0)
                 c->timer_usec = usec;
 }

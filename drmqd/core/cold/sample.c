@@ -38,7 +38,7 @@ struct cold_sampler {
         uint64_t offset, n_bytes;
 };
 
-/* Without memory for the timer, the next report or pass sets it. */
+/* If the timer cannot be set, the next report or pass sets it. */
 static void probe_pause(struct probe *p, usec_t usec) {
         struct io *io = p->sampler->broker->io;
 

@@ -109,7 +109,7 @@ static bool still_leads(const struct tiering *t) {
         return may_act(t) && t->term == t->shard->led_term;
 }
 
-/* Without memory for the timer, tiering_settle() tries again. */
+/* If the timer cannot be set, tiering_settle() tries again. */
 static void wake(struct tiering *t, usec_t usec) {
         if (usec < t->timer_usec && io_timer_set(t->broker->io, &t->timer, usec) >= 0)
                 t->timer_usec = usec;

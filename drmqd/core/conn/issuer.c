@@ -19,7 +19,7 @@ static void plan_fetch(struct issuer *i) {
 
         if (!i->settings.rules.issuer[0] || io_job_is_pending(&i->job))
                 return;
-        /* Without memory for the timer, the next login that lacks a key tries again. */
+        /* If the timer cannot be set, the next login that lacks a key tries again. */
         (void) io_timer_set(i->broker->io,
                             &i->timer,
                             i->begun_usec == 0 ? 0 : i->begun_usec + MAX(pause, ISSUER_PAUSE_USEC));

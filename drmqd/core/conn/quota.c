@@ -229,7 +229,7 @@ static void enqueue(struct quota_account *a, unsigned quota, struct quota_wait *
                 request_hold_conn(w->request);
 }
 
-/* Without memory for the timer, the connections that wait are closed. */
+/* If the timer cannot be set, the connections that wait are closed. */
 static void schedule(struct quota_account *a) {
         struct io *io = a->broker->io;
         usec_t usec = USEC_INFINITY;

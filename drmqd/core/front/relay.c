@@ -558,7 +558,7 @@ static void note_old_shard(const struct relay *x, const struct plan *plan) {
         c->known_shard = plan->new_shard;
         client->notice_timer.on_timer = on_notice_timer;
         client->notice_timer.userdata = c;
-        /* Without memory, the client is notified when a request is relayed. */
+        /* If an allocation fails, the client is notified when a request is relayed. */
         (void) io_timer_set(c->broker->io, &client->notice_timer, io_now(c->broker->io));
 }
 

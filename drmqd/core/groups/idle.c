@@ -88,7 +88,7 @@ bool group_item_is_idle(const struct broker *b,
 /* ---- Sweeps ---- */
 
 static void sweep_after(struct idle_sweeper *x, usec_t usec) {
-        /* Without memory for the timer, the next event starts over. */
+        /* If the timer cannot be set, the next event starts over. */
         if (io_timer_set(x->broker->io, &x->timer, usec_add(io_now(x->broker->io), usec)) < 0)
                 x->term = 0;
 }

@@ -65,7 +65,7 @@ static void share_count(struct share *x, uint64_t partition_id) {
 
         if (!t || offsets_has(&x->counted, t->partitions[0]->id))
                 return;
-        /* Without memory the topic counts again, and the next round corrects the share. */
+        /* If an allocation fails, the topic counts again, and the next round corrects the share. */
         (void) offsets_add(&x->counted, t->partitions[0]->id, t->partitions[0]->id);
         for (uint32_t i = 0; i < t->n_partitions; i++) {
                 const uint64_t shard = broker_shard_of(x->broker, t->partitions[i]);

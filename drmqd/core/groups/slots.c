@@ -556,7 +556,7 @@ bool slots_await(struct request *r,
         deferred_add(&wanted, x, queue);
         if (wanted.n_scopes == 0)
                 return false;
-        /* Without memory, the request only does not wait. */
+        /* If an allocation fails, the request continues without waiting. */
         start_round_at(x, x->round_usec);
         d = x->timer_usec != USEC_INFINITY ? mem_dup(&wanted, sizeof(wanted)) : NULL;
         if (!d)

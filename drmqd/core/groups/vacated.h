@@ -19,7 +19,7 @@ struct vacated_groups {
 
 void vacated_init(struct vacated_groups *v);
 void vacated_clear(struct vacated_groups *v);
-/* Forgets the oldest name if there are too many. Without memory, it adds nothing. */
+/* Forgets the oldest name if there are too many. If an allocation fails, it adds nothing. */
 void vacated_add(struct vacated_groups *v, const char *name, usec_t now);
 void vacated_remove(struct vacated_groups *v, const char *name);
 bool vacated_has(const struct vacated_groups *v, const char *name, usec_t now);

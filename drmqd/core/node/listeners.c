@@ -90,7 +90,7 @@ static struct heard *find_heard(const struct listeners *l, uint64_t node_id) {
         return NULL;
 }
 
-/* Without memory, the next ping makes up for this one. */
+/* If an allocation fails, the next ping makes up for this one. */
 void listeners_on_ping(struct broker *b, uint64_t node_id, const Drmq__Proto__PeerPing *ping) {
         struct listeners *l = b->listeners;
         struct heard *h;

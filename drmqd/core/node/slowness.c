@@ -414,7 +414,7 @@ static void send_probes(struct slowness *x, usec_t now) {
                         peers_send_filler(b->peers, x->neighbors[i].node_id);
 }
 
-/* An idle node wakes at whole seconds, as it does for its pings. Without memory, the next ping sets the timer. */
+/* An idle node wakes at whole seconds, as it does for its pings. If an allocation fails, the next ping sets the timer. */
 static void set_timer(struct slowness *x, usec_t now) {
         x->is_ticking = measures_any(x);
         x->due_usec = x->is_ticking ? now + TICK_USEC : now - now % USEC_PER_SEC + USEC_PER_SEC;

@@ -16,7 +16,7 @@ struct ping_marks {
 };
 
 void ping_marks_done(struct ping_marks *m);
-/* Without memory, the ping gets no marks. */
+/* If an allocation fails, the ping gets no marks. */
 void marks_fill_ping(const struct broker *b,
                      uint64_t to,
                      uint64_t to_incarnation,

@@ -23,7 +23,7 @@ static usec_t now_usec(const struct scrubber *x) {
 }
 
 void scrub_repair_wake(struct scrubber *x, usec_t usec) {
-        /* Without memory for the timer, the next finding or request sets it. */
+        /* If the timer cannot be set, the next finding or request sets it. */
         (void) io_timer_set(x->broker->io, &x->repair_timer, usec);
 }
 

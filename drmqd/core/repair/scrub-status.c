@@ -20,7 +20,7 @@ void scrubber_on_ping(struct scrubber *x, uint64_t node_id, bool has_corruption)
         for (size_t i = 0; i < x->n_corrupt_nodes; i++)
                 if (x->corrupt_nodes[i] != node_id)
                         x->corrupt_nodes[n++] = x->corrupt_nodes[i];
-        /* Without memory, the next ping tries again. */
+        /* If an allocation fails, the next ping tries again. */
         if (has_corruption && grow(x->corrupt_nodes, x->n_corrupt_nodes_allocated, n + 1))
                 x->corrupt_nodes[n++] = node_id;
         x->n_corrupt_nodes = n;

@@ -31,7 +31,7 @@ void scrubber_end_verification(struct scrubber *x, const struct shard *s) {
                         verification_free(v);
 }
 
-/* Without memory for the timer, the verification ends, and the leader's next request starts another. */
+/* If the timer cannot be set, the verification ends, and the leader's next request starts another. */
 static void wake(struct verification *v, usec_t usec) {
         if (io_timer_set(v->probe.scrubber->broker->io, &v->timer, usec) < 0)
                 verification_free(v);

@@ -289,7 +289,7 @@ static size_t sync_topic(struct enforcer *e, const struct topic *t) {
 
                 if (broker_shard_of(e->broker, tp) != e->shard->number)
                         continue;
-                /* Without memory, the next produce request or deletion tries again. */
+                /* If an allocation fails, the next produce request or deletion tries again. */
                 (void) policy_reset_offsets(e->broker, e->shard, tp->id);
                 if (policy_equal(&wanted, p ? &p->policy.policy : &none))
                         continue;
@@ -566,7 +566,7 @@ void enforcer_settle(struct enforcer *e) {
         } else
                 return;
 
-        /* Without memory for the timer, the next event tries again. */
+        /* If the timer cannot be set, the next event tries again. */
         if (due_usec < e->timer_usec && io_timer_set(e->broker->io, &e->timer, due_usec) >= 0)
                 e->timer_usec = due_usec;
 }

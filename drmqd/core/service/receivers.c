@@ -601,7 +601,7 @@ void receivers_settle(struct shard *s) {
                         queue_free(u);
         }
         all->has_news = false;
-        /* Without memory for the timer, the queues are checked when their receives end. */
+        /* If the timer cannot be set, the queues are checked when their receives end. */
         if (!list_is_empty(&all->active) && !heap_node_is_linked(&all->timer.node))
                 (void) io_timer_set(s->io, &all->timer, usec_add(io_now(s->io), CHECK_USEC));
 }

@@ -45,7 +45,7 @@ find_span(const struct broker *b, uint64_t partition_id, uint64_t offset) {
         return k && k->partition_id == partition_id ? &k->span : NULL;
 }
 
-/* Without memory the span is read again the next time. */
+/* If an allocation fails, the span is read again the next time. */
 static void remember_span(struct broker *b, const struct timestamp_search *t) {
         const struct timestamp_span *next = find_span(b, t->partition_id, t->span.first);
         struct known_span *k;

@@ -219,7 +219,7 @@ void policy_prepare_expiry(const struct broker *b, struct shard *s) {
         if ((s->state->policies.is_enabled && !must_keep) || !has_level(b))
                 return;
 
-        /* Without memory, the batch is deleted later, by the horizon of another one. */
+        /* If an allocation fails, the batch is deleted later, by the horizon of another one. */
         policy_write_enable(&w);
         if (must_keep)
                 policy_write_keep_expiry(&w);

@@ -65,7 +65,7 @@ static int step_compare(const void *key, const struct map_node *n) {
                    CONTAINER_OF(n, struct task_step, node)->time_ms);
 }
 
-/* Finds an item that begins with its node, or adds a copy of it. Without memory, it returns @item. */
+/* Finds an item that begins with its node, or adds a copy of it. If an allocation fails, it returns @item. */
 static void *item_get(struct reading *x, struct map *m, void *item, size_t size) {
         struct map_node *n = map_find(m, item);
 

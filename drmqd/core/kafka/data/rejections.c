@@ -32,7 +32,7 @@ static void forget(struct kafka_rejections *all, struct rejection *r) {
         mem_free(r);
 }
 
-/* Without memory, the following batches are reported as out of order. */
+/* If an allocation fails, the following batches are reported as out of order. */
 static void remember(struct broker *b, const struct kafka_sequence *s, enum kafka_error error) {
         struct kafka_rejections *all = b->rejections;
         struct rejection *r;

@@ -62,7 +62,7 @@ static bool is_acked(const struct broker *b, uint64_t partition_id) {
         return topic_policy_of(b, partition_id)->values[POLICY_CLEANUP] == CLEANUP_ACKED;
 }
 
-/* Without memory there is no note, as after a change of leader. */
+/* If an allocation fails, there is no note, as after a change of leader. */
 static void note_add(struct broker *b, uint64_t partition_id, uint64_t reader, uint64_t offset) {
         struct start_notes *notes = b->start_notes;
         struct note *x = note_from(b, partition_id, reader);

@@ -181,7 +181,7 @@ static void sweep_end(struct unserved *x, bool is_complete) {
 static void set_timer(struct unserved *x, bool is_sweeping) {
         const usec_t usec = is_sweeping ? USEC_PER_MSEC : MIN(x->grace_usec / 4, INTERVAL_USEC_MAX);
 
-        /* Without memory for the timer, the next event starts over. */
+        /* If the timer cannot be set, the next event starts over. */
         if (io_timer_set(x->broker->io, &x->timer, usec_add(io_now(x->broker->io), usec)) < 0)
                 x->grace_usec = 0;
 }

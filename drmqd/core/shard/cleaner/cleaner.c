@@ -15,7 +15,7 @@
 #define BLOCKED_USEC (10 * USEC_PER_SEC)
 
 void cleaner_wake(struct cleaner *c, usec_t usec) {
-        /* Without memory for the timer, the next event tries again. */
+        /* If the timer cannot be set, the next event tries again. */
         if (usec < c->wake_usec && io_timer_set(c->shard->io, &c->timer, usec) >= 0)
                 c->wake_usec = usec;
 }

@@ -213,7 +213,7 @@ static void write_tombstones(const struct compactor *k,
                 horizons_write_compacted(w, index);
 }
 
-/* Returns true if it has written new counts. Without memory, it writes nothing. */
+/* Returns true if it has written new counts. If an allocation fails, it writes nothing. */
 static bool decide(const struct compactor *k, uint64_t trusted_ms, struct byte_writer *w) {
         _cleanup_(mem_freep) struct tally *tallies = NULL;
         const struct shard *s = k->shard;

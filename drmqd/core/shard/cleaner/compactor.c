@@ -20,7 +20,7 @@ static usec_t poll_usec(const struct compactor *k) {
 void compactor_wake(struct compactor *k, usec_t delay_usec) {
         const usec_t usec = usec_add(io_now(k->shard->io), delay_usec);
 
-        /* Without memory for the timer, the next event tries again. */
+        /* If the timer cannot be set, the next event tries again. */
         if (usec < k->wake_usec && io_timer_set(k->shard->io, &k->timer, usec) >= 0)
                 k->wake_usec = usec;
 }
