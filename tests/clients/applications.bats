@@ -21,3 +21,4 @@ cases() {
 @test "hooks surround jobs and processes, in any declared queue" { cases hooks; }
 @test "code reads counts and failed jobs, and pings" { cases counts; }
 @test "the guide's app is reloaded by watchfiles and tsx" { cases reload; }
+@test "drmq-tasks rejects a file name in place of a module" { cases file_name; }

@@ -110,7 +110,7 @@ async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, ...op
     const manifest = await Promise.race([pool.loaded, stopped]).finally(() => clearInterval(timer));
     if (!manifest) return;
     const sources = selectSources(manifest.sources, options.queues);
-    log(`Running the tasks of ${sources.map((source) => source.name).join(", ")} in ${options.processes} processes`);
+    log(`Running the tasks of ${sources.map((source) => source.name).join(", ")} in ${options.processes} ${options.processes === 1 ? "process" : "processes"}`);
     worker = new Worker(manifest.address, sources, pool, { lease, stopTimeout, prefetch, signal: stop.signal, log });
     Object.assign(worker, { isSignalled: false, isWatched, logsJobs });
     void declareSchedules(manifest.schedules, manifest.address, sources, stop.signal, log);

@@ -79,6 +79,8 @@ def main() -> int:
     option("--prune-schedules", action="store_true", help="run no tasks, but declare the app's schedules, and remove"
            " those that its code no longer has")
     given = parser.parse_args()
+    if (file := given.app.partition(":")[0]).endswith(".py") and os.path.isfile(file):
+        parser.exit(1, f'drmq-tasks: Cannot load {file}: name the module as in an import statement, without ".py"\n')
     if given.prune_schedules:
         if given.outbox or given.queues:
             parser.error("--prune-schedules applies to the whole app, and takes neither --queues nor --outbox")

@@ -153,6 +153,7 @@ class Database:
         """Sets the attributes. Returns what is wrong with the schema, if anything."""
         has_trigger = has_index = may_use = None
         if self.is_sqlite:
+            self.query("SELECT 1 FROM drmq_outbox LIMIT 0")  # a missing table is an error, not an earlier schema
             self.is_current = bool(self.query("SELECT 1 FROM sqlite_master WHERE name = 'drmq_outbox_leases'"))
         else:
             [[name, is_ascii, pid, has_trigger, has_index, may_use]] = self.query(

@@ -1025,3 +1025,11 @@ def test_the_cluster_shows_a_stuck_outbox_until_it_is_repaired(forwarder, sql, c
     assert run(*command, "--outbox", "drop", *"123").returncode == 0
     forwarder(DRMQ_TOKEN=writer_of("q", user="other"))
     until(lambda: not problems(), WAIT)
+
+
+@on("sqlite")
+def test_a_missing_table_is_not_reported_as_an_earlier_schema(command, node, sql):
+    for table in "drmq_outbox", "drmq_outbox_leases":
+        sql(f"DROP TABLE {table}")
+    result = subprocess.run([*command, "--outbox", "list"], capture_output=True, text=True, timeout=WAIT)
+    assert result.returncode == 1 and "no such table" in result.stderr and "earlier schema" not in result.stderr

@@ -278,3 +278,10 @@ def test_reload(shop):
     until(lambda: "Reloaded" in log())
     if shop.is_python:
         subprocess.run([sys.executable, "-m", "pytest", "-q", "shop.py"], check=True, timeout=60)
+
+
+def test_python_rejects_a_file_name_in_place_of_a_module(tmp_path):
+    (tmp_path / "tasks.py").touch()
+    result = subprocess.run([sys.executable, "-m", "drmq", "tasks.py"], cwd=tmp_path, capture_output=True, text=True,
+                            timeout=60)
+    assert result.returncode == 1 and 'without ".py"' in result.stderr and "Traceback" not in result.stderr
