@@ -168,7 +168,7 @@ help:
 	@echo 'make run NODES=3          three nodes, whose leader is killed under load; a minute, nothing stays'
 	@echo 'make check                install what is missing, run all tests but the slow ones:'
 	@echo '                          check-unit, check-raft, check-sim, check-tools and check-runner run one kind, with its sweeps'
-	@echo 'make check-sweeps         the tests that go through every fault, planted bug, stored format or option'
+	@echo 'make check-sweeps         the longer tests, such as those of every fault, stored format or option'
 	@echo 'make check-storage        retention, purging and cleaning, against the real daemon'
 	@echo 'make check-cold           cold storage, against a directory, MinIO and SeaweedFS; COLD_STORES=file selects'
 	@echo 'make check-cluster        racks, replication, balancing and joining, against real nodes'

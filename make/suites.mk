@@ -34,7 +34,8 @@ unit_programs := $(filter-out $(sweeps) $(foreach f,api broker client cluster lo
 endif
 
 # `make check` leaves those programs and these suites to `make check-sweeps`.
-sweep_suites := tests/sim/sim.bats tests/tools/data/golden.bats tests/tools/ctl/completion.bats tests/runner/release.bats
+sweep_suites := tests/sim/sim.bats $(patsubst %,tests/tools/%.bats,manual/docs data/golden data/snapshot data/offline \
+  cluster/cluster-shards ctl/apply ctl/completion daemon/systemd send-recv/cut-short) $(wildcard tests/runner/*.bats)
 .PHONY: quick-tests check-sweeps
 quick-tests: all $(filter-out $(sweeps),$(unit_programs)) $(filter $(unit_programs),$(TESTS)) $(planted_daemon) $(manager)
 check-sweeps: deps-check parallel-tests tests
