@@ -200,6 +200,17 @@ kill_all() { # N
         [ "$(take g -e)/$(take new -e)" = a/a ]
 }
 
+@test "a cancellation holds for a group that has not joined an added partition yet" {
+        drmq-send "$topic" a
+        [ "$(take idle -e)" = a ]
+        drmqctl topics alter "$topic" --partitions 2
+        drmq-send "$topic" --partition 1 b c
+        [ "$(take g -e | sort | xargs)" = 'a b c' ]
+        run_timeout drmqctl jobs cancel "$topic" 1:0
+        [[ $(results) == *finished*cancelled* ]]
+        [ "$(take idle -e)" = c ]
+}
+
 @test "dead letters of a deleted topic have ids of their own" {
         drmq-send "$topic" old
         kill_all 1

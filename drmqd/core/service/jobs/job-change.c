@@ -290,8 +290,29 @@ static bool is_finished(const struct job_call *call, const struct job_item *item
         return state == JOBS_NONE || (state != JOBS_RUNNING && has_expired(call, item));
 }
 
+/* Whether a lease group of the topic has yet to join the call's partition, as after partitions were added. This looks
+ * only at this node's replicas, so that a cancellation does not depend on other shards. */
+static bool lacks_group(const struct job_call *call) {
+        const struct broker *b = call->request->broker;
+        const struct topic_partition *tp =
+                state_topic_partition(broker_metadata_state(b), call->partition_id);
+
+        for (uint32_t i = 0; tp && i < tp->topic->n_partitions; i++) {
+                const struct topic_partition *other = tp->topic->partitions[i];
+                const struct shard *s = broker_find_shard(b, broker_shard_of(b, other));
+                const struct partition *p = s ? state_partition(s->state, other->id) : NULL;
+
+                for (const struct group *g = p ? groups_first_of(&s->state->groups, p) : NULL; g;
+                     g = group_next_of(g))
+                        if (!groups_find(&call->shard->state->groups, call->partition_id, g->name))
+                                return true;
+        }
+        return false;
+}
+
 /* Whether no present or future reader can be kept from the job. A cancellation then stores nothing. */
-static bool is_too_late(const struct job_call *call, const struct job_item *item) {
+static bool
+is_too_late(const struct job_call *call, const struct job_item *item, bool expects_group) {
         struct state *s = call->shard->state;
         const struct partition *p = state_partition(s, call->partition_id);
         const struct map_node *n = item->owner ? NULL : state_position_from(s, p->id, "");
@@ -304,7 +325,7 @@ static bool is_too_late(const struct job_call *call, const struct job_item *item
                         return false;
                 has_readers = true;
         }
-        return has_readers || has_expired(call, item);
+        return (has_readers && (item->owner || !expects_group)) || has_expired(call, item);
 }
 
 /* Whether the caller may add a mark after the @n_earlier ones of this request. */
@@ -335,6 +356,8 @@ static bool reserve_marks(const struct job_call *call, uint64_t offset, size_t *
 }
 
 static void write_operations(struct job_call *call) {
+        const bool expects_group =
+                action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL && lacks_group(call);
         struct coordinator *c = call->shard->coordinator;
         struct group *g = NULL;
         size_t n = 0, n_marks = 0;
@@ -357,7 +380,7 @@ static void write_operations(struct job_call *call) {
                         continue;
                 }
                 if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL &&
-                    is_too_late(call, item)) {
+                    is_too_late(call, item, expects_group)) {
                         item->outcome = "cancelled"; /* results_add_groups() finds the real ones */
                         continue;
                 }
