@@ -180,8 +180,12 @@ class Queue:
         return self.sender(a.user) == self.sender(b.user)
 
     def original(self, job: Job) -> Job | None:
-        """Returns the job that makes this one a duplicate. Each sender has its own ids."""
-        earlier = self.unfinished_with_id(job) or self.ids.get((self.sender(job.user), job.id)) if job.id else None
+        """Returns the job that makes this one a duplicate. Each sender has its own ids.
+
+        If all jobs with the id have finished, it is the one that was sent last, even if another was retried since.
+        """
+        sent = (other for other in reversed(self.jobs) if other.id == job.id and self.have_one_sender(other, job))
+        earlier = self.unfinished_with_id(job) or next(sent, None) if job.id else None
         if job.replace or earlier and earlier.state not in UNFINISHED and job.until_finished:
             return None
         return earlier
