@@ -903,6 +903,10 @@ class Machine(RuleBasedStateMachine):
             count = self.do(name if name in gaps.having(operation) else "tools", operation, user, queue)
             if operation == "purge_letters":
                 self.after_purge(queue)
+            rivals = [a for a in letters if a.id and any(a.id == b.id and a.partition != b.partition for b in letters)]
+            if operation == "redrive" and rivals:  # partitions have no common order, so either letter can get the id
+                kept = {name_in(row["value"]) for row in self.http.listing(ADMIN, queue, "dead")}
+                letters.sort(key=lambda job: job in rivals and job.name in kept)
             apply = {"retry_all": queue.retry, "redrive": queue.redrive, "purge_letters": queue.delete_letter}
             results = [apply[operation](job) for job in letters]
             self.counts["dead letters", "kept for their id"] += results.count("id-in-use")
