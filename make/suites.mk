@@ -26,7 +26,7 @@ $(parallel_goals): parallel-%:
 # These programs sweep through faults or seeds, and take the longest.
 sweeps := %/replay-index $(addprefix %/test-,accept-loss balancer birth broker-group broker-limits broker-retention \
   broker-snapshot client-roster client-sharer cluster-space commit-journal distance fd-cache full-disks group group-model install \
-  node-removal raft-random rot sectors shard-group shard-install shard-log shard-replicas ship tokens truncate verify weak-cluster)
+  node-removal raft-random receive rot sectors shard-group shard-install shard-log shard-replicas ship tokens truncate verify weak-cluster)
 unit_programs := $(filter $(sweeps),$(unit_tests) $(replays)) $(filter-out $(sweeps),$(unit_tests) $(replays))
 # UNITS=quick leaves out the sweeps, and the folders whose tests run whole nodes or logs.
 ifeq ($(UNITS),quick)

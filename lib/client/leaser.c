@@ -14,6 +14,7 @@
 #define GATHER_USEC (250 * USEC_PER_MSEC)
 /* How long the receive goes on after its wait, while its messages turn out to be expired or cannot be read. */
 #define GRACE_USEC (2 * USEC_PER_SEC)
+/* How long the return of unused leases may delay a caller, or a later receive (I4). */
 #define CLEANUP_USEC (2 * USEC_PER_SEC)
 #define RETRY_USEC (100 * USEC_PER_MSEC)
 /* For this long after a topic's last messages, a silent leader is soon suspected. An idle topic causes no such traffic. */
@@ -29,6 +30,7 @@ struct leg {
         char *why_paused;
         bool has_answered; /* that it has nothing, or with messages */
         bool looks_ahead, is_busy;
+        bool is_in_doubt; /* I5 */
 };
 
 /* A request that settles leases that are not in the result. */
@@ -53,7 +55,8 @@ struct leaser {
         struct call metadata;
         usec_t metadata_usec; /* when to ask for it; USEC_INFINITY: it is not needed */
         struct topic_place *places;
-        size_t n_places;
+        size_t n_places;     /* after the result, only those that were in doubt may be left */
+        size_t n_partitions; /* of the topic */
         struct leg *legs;
         size_t n_legs;
         struct haul haul, spare; /* the second has what came after the result */
@@ -63,7 +66,8 @@ struct leaser {
 
         usec_t wait_end_usec;
         usec_t gather_end_usec;  /* 0: no messages have come */
-        usec_t report_usec;      /* I3: when the messages stop waiting for the cleanup */
+        usec_t report_usec;      /* I3: when the result stops waiting for the cleanup */
+        usec_t overtake_usec;    /* I4: when later receives stop waiting for it */
         usec_t stop_usec;        /* when the legs are next told to stop */
         usec_t cleanup_end_usec; /* 0: there is no result */
         int result;
@@ -159,9 +163,13 @@ static void drop_cleanups(struct leaser *v, bool is_all) {
 }
 
 static bool may_have_surplus(struct leaser *v, uint64_t shard) {
-        for (size_t i = 0; i < v->n_legs; i++)
-                if (v->legs[i].places->shard == shard && call_is_pending(&v->legs[i].call))
+        for (const struct leg *g = v->legs; g < v->legs + v->n_legs; g++) {
+                if (g->places->shard == shard && call_is_pending(&g->call))
                         return true;
+                /* A split moves partitions to a shard with a higher number. */
+                if (g->places->shard <= shard && g->is_in_doubt)
+                        return true;
+        }
         LIST_FOREACH(&v->cleanups, c, struct cleanup, link)
                 if (c->shard == shard)
                         return true;
@@ -171,7 +179,8 @@ static bool may_have_surplus(struct leaser *v, uint64_t shard) {
 /* I4 */
 static bool would_overtake(const struct leaser *v, uint64_t shard) {
         LIST_FOREACH(roster_late_leasers(v->roster), other, struct leaser, late)
-                if (streq(other->config.topic, v->config.topic) &&
+                if (io_now(v->io) < other->overtake_usec &&
+                    streq(other->config.topic, v->config.topic) &&
                     streq(other->config.group, v->config.group) && may_have_surplus(other, shard))
                         return true;
         return false;
@@ -235,6 +244,7 @@ static void leg_take(struct leg *g, const Drmq__Proto__GroupFetchResponse *m) {
         if (has_result(v) || h->n_messages == 0)
                 settle_from(v, h, 0);
         else if (v->gather_end_usec == 0) {
+                call_cancel(&v->metadata); /* new legs would get these messages again */
                 v->report_usec = usec_add(now, GATHER_USEC);
                 /* If this shard has waited, so have the others. */
                 v->gather_end_usec = m->has_waited ? now : v->report_usec;
@@ -248,7 +258,9 @@ static void on_leg_done(_unused_ struct call *c,
                         void *userdata) {
         const Drmq__Proto__GroupFetchResponse *m = (const void *) answer;
         struct leg *g = userdata;
+        const bool was_in_doubt = g->is_in_doubt || g->call.in_doubt || g->call.error < 0;
 
+        g->is_in_doubt = false;
         if (r < 0 && g->call.code != DRMQ_ERROR_UNKNOWN_PARTITION) {
                 topic_cache_forget(g->leaser->topics, g->leaser->config.topic);
                 leaser_fail(g->leaser, r, text);
@@ -256,6 +268,7 @@ static void on_leg_done(_unused_ struct call *c,
                 leaser_on_outdated(g->leaser);
                 g->leaser->metadata_usec = MAX(g->leaser->metadata_usec, g->retry_usec);
                 g->retry_usec = USEC_INFINITY;
+                g->is_in_doubt = was_in_doubt;
         } else
                 leg_take(g, m);
         leaser_step(g->leaser);
@@ -266,6 +279,8 @@ static uint32_t leg_wait_ms(const struct leg *g, usec_t now) {
         const struct leaser *v = g->leaser;
         const uint32_t round_ms = MIN(v->config.lease_ms ?: LONG_POLL_MS_MAX, LONG_POLL_MS_MAX);
 
+        if (has_result(v))
+                return 0;
         if (now >= v->wait_end_usec)
                 return g->has_answered ? LONG_POLL_MS_MIN : 0;
         return (uint32_t) MIN((v->wait_end_usec - now + USEC_PER_MSEC - 1) / USEC_PER_MSEC,
@@ -302,7 +317,7 @@ static int leg_send(struct leg *g, usec_t now) {
         join.settings = &settings;
         m.join = &join;
         m.shard = g->places->shard;
-        m.topic_partitions = (uint32_t) v->n_places;
+        m.topic_partitions = (uint32_t) v->n_partitions;
         m.lease_ms = v->config.lease_ms;
         m.wait_ms = leg_wait_ms(g, now);
         m.max_bytes = RESPONSE_BYTES;
@@ -336,7 +351,8 @@ static void leg_stop(struct leg *g) {
         struct session_request q = { .on_done = g->call.request.on_done };
 
         if (!session_request_is_pending(&g->call.request)) {
-                if (has_result(g->leaser) && !g->call.in_doubt && g->call.error == 0)
+                if (has_result(g->leaser) && !g->is_in_doubt && !g->call.in_doubt &&
+                    g->call.error == 0)
                         call_cancel(&g->call);
                 return;
         }
@@ -360,36 +376,65 @@ static void drop_legs(struct leaser *v) {
 
 /* ---- The topic ---- */
 
+static int place_compare(const void *key, const void *place) {
+        return CMP(*(const uint64_t *) key, ((const struct topic_place *) place)->id);
+}
+
+/* Whether the partition may have leases that no response has reported. */
+static bool may_have_leases(const struct leaser *v, uint64_t id) {
+        for (const struct leg *g = v->legs; g < v->legs + v->n_legs; g++)
+                if ((g->is_in_doubt || call_is_pending(&g->call)) &&
+                    bsearch(&id, g->places, g->n_places, sizeof(g->places[0]), place_compare))
+                        return true;
+        return false;
+}
+
 /* Replaces the legs. By I1, the new ones get whatever the old ones have leased. */
 static int leaser_plan(struct leaser *v, const struct cached_topic *t) {
-        size_t n = 1;
+        _cleanup_(mem_freep) struct topic_place *places = new (struct topic_place, t->n);
+        _cleanup_(mem_freep) struct leg *legs = NULL;
+        size_t n_shards = 1, n_places = 0, n_legs = 0;
+
+        for (size_t i = 1; i < t->n; i++)
+                n_shards += t->places[i].shard != t->places[i - 1].shard;
+        legs = new0(struct leg, n_shards);
+        if (!places || !legs)
+                return -ENOMEM;
+        for (const struct topic_place *p = t->places; p < t->places + t->n; p++) {
+                const bool is_in_doubt = may_have_leases(v, p->id);
+
+                if (p->shard == 0 || p->shard >= ROSTER_SHARDS_MAX)
+                        return -EPROTO;
+                if (has_result(v) && !is_in_doubt)
+                        continue; /* I2 */
+                if (n_legs == 0 || p->shard != legs[n_legs - 1].places->shard) {
+                        struct leg *g = legs + n_legs++;
+
+                        g->leaser = v;
+                        g->places = places + n_places;
+                        call_init(&g->call, on_leg_done, g);
+                }
+                places[n_places++] = *p;
+                legs[n_legs - 1].n_places++;
+                legs[n_legs - 1].is_in_doubt |= is_in_doubt;
+        }
 
         /* A request that its leader has deferred can be overtaken by the new one, which then does not supersede it.
          * Unless it is stopped, it outlives the receive and leases messages for nobody. */
         for (size_t i = 0; i < v->n_legs; i++)
                 leg_stop(v->legs + i);
         drop_legs(v);
-        for (size_t i = 1; i < t->n; i++)
-                n += t->places[i].shard != t->places[i - 1].shard;
-        v->places = mem_dup(t->places, t->n * sizeof(t->places[0]));
-        v->legs = new0(struct leg, n);
-        if (!v->places || !v->legs)
-                return -ENOMEM;
-        for (; v->n_places < t->n; v->n_places++) {
-                const struct topic_place *p = v->places + v->n_places;
-
-                if (p->shard == 0 || p->shard >= ROSTER_SHARDS_MAX)
-                        return -EPROTO;
-                if (p == v->places || p->shard != p[-1].shard) {
-                        struct leg *g = v->legs + v->n_legs++;
-
-                        g->leaser = v;
-                        g->places = p;
-                        call_init(&g->call, on_leg_done, g);
-                }
-                v->legs[v->n_legs - 1].n_places++;
-        }
+        v->places = TAKE_PTR(places);
+        v->legs = TAKE_PTR(legs);
+        v->n_places = n_places;
+        v->n_legs = n_legs;
+        v->n_partitions = t->n;
         return 0;
+}
+
+static void forget_doubts(struct leaser *v) {
+        for (size_t i = 0; i < v->n_legs; i++)
+                v->legs[i].is_in_doubt = false;
 }
 
 static void ask_metadata(struct leaser *v, uint64_t target) {
@@ -462,8 +507,10 @@ static void on_metadata(_unused_ struct call *c,
                             ? take_topic(v, m->topic[0], &text)
                             : -EPROTO;
         }
-        if (r < 0)
+        if (r < 0) {
                 leaser_fail(v, r, text);
+                forget_doubts(v);
+        }
         leaser_step(v);
 }
 
@@ -489,9 +536,30 @@ static bool has_pending_leg(const struct leaser *v) {
         return false;
 }
 
+static bool has_doubt(const struct leaser *v) {
+        for (size_t i = 0; i < v->n_legs; i++)
+                if (v->legs[i].is_in_doubt)
+                        return true;
+        return false;
+}
+
+/* I5. It waits for the other legs, because new metadata replaces them all. What cannot be sent is tried in the next step. */
+static void resolve_doubts(struct leaser *v, usec_t now) {
+        if (has_pending_leg(v) || call_is_pending(&v->metadata))
+                return;
+        for (const struct leg *g = v->legs; g < v->legs + v->n_legs; g++)
+                if (g->is_in_doubt && g->retry_usec == USEC_INFINITY) {
+                        if (v->metadata_usec == USEC_INFINITY || now >= v->metadata_usec)
+                                ask_metadata(v, ROSTER_ANY);
+                        return;
+                }
+        for (struct leg *g = v->legs; g < v->legs + v->n_legs; g++)
+                if (g->is_in_doubt)
+                        (void) leg_send(g, now);
+}
+
 /* A request that is repeated with a new leader waits again, so the stop is repeated too. Returns when that is due. */
 static usec_t stop_legs(struct leaser *v, usec_t now) {
-        call_cancel(&v->metadata);
         if (now >= v->stop_usec) {
                 for (size_t i = 0; i < v->n_legs; i++)
                         leg_stop(v->legs + i);
@@ -562,8 +630,13 @@ static void leaser_finish(struct leaser *v, usec_t now) {
                 v->result = (int) n;
         if (n > 0 && t)
                 t->received_usec = now;
-        v->cleanup_end_usec = usec_add(now, CLEANUP_USEC);
+        v->cleanup_end_usec = v->overtake_usec = usec_add(now, CLEANUP_USEC);
+        if (n == 0)
+                v->report_usec = v->cleanup_end_usec;
+        if (v->config.cleans_up_in_background)
+                v->cleanup_end_usec = usec_add(v->cleanup_end_usec, v->config.timeout_usec);
         v->stop_usec = now;
+        call_cancel(&v->metadata);
         haul_sort(&v->haul, v->member);
         settle_from(v, &v->haul, n);
 }
@@ -586,15 +659,18 @@ static usec_t leaser_advance(struct leaser *v, usec_t now) {
         if (now >= v->cleanup_end_usec) {
                 for (size_t i = 0; i < v->n_legs; i++)
                         call_cancel(&v->legs[i].call);
+                call_cancel(&v->metadata);
+                forget_doubts(v);
                 drop_cleanups(v, /* is_all= */ true);
         }
+        resolve_doubts(v, now);
         if (leaser_is_idle(v)) {
                 list_remove(&v->late);
                 return USEC_INFINITY;
         }
         if (now < v->report_usec)
                 return MIN(next, v->report_usec);
-        if (v->result > 0 && list_is_empty(&v->late))
+        if (list_is_empty(&v->late))
                 list_append(roster_late_leasers(v->roster), &v->late);
         return next;
 }
@@ -697,7 +773,7 @@ void leaser_cancel(struct leaser *v) {
 bool leaser_is_idle(const struct leaser *v) {
         if (v->fallback)
                 return receiver_result(v->fallback) != -EINPROGRESS;
-        return has_result(v) && !has_pending_leg(v) && list_is_empty(&v->cleanups);
+        return has_result(v) && !has_pending_leg(v) && !has_doubt(v) && list_is_empty(&v->cleanups);
 }
 
 int leaser_result(const struct leaser *v) {

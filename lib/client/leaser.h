@@ -7,11 +7,15 @@
  * group without counting as a delivery. Below feature level 11, client/receiver.h does the work instead.
  *
  *  I1  All requests have the same member id, so one that is repeated gets the leases of the one whose response was lost.
- *  I2  No request is sent after the result is known, because it would get the leases of the result (I1).
- *  I3  Messages are reported after the surplus has been returned, so that the worker's next receive cannot overtake it.
+ *  I2  After the result is known, no request names a partition that has responded, because it would get the leases of
+ *      the result (I1).
+ *  I3  The result is reported after the surplus has been returned, so that the worker's next receive cannot overtake it.
  *      If a shard is slow, they are reported earlier, and the leaser is *late*. If a late leaser is freed, its surplus
  *      may wait for the end of its leases.
- *  I4  A leaser sends nothing to a shard on which a late one of its client, group and topic may still have a surplus.
+ *  I4  For a limited time, a leaser sends nothing to a shard on which a late one of its client, group and topic may still
+ *      have a surplus.
+ *  I5  A request can lease messages and then fail, for example because its partitions move in a split. These partitions
+ *      are *in doubt* until a request for them gets a response. That request is sent even after the result is known.
  */
 
 #include "client/receiver.h"

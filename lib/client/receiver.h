@@ -24,6 +24,8 @@ struct receiver_config {
         struct queue_limits limits; /* only client/leaser.h can supply them */
         usec_t wait_usec;
         usec_t timeout_usec; /* of each request */
+        /* The owner does not block until the leaser is idle, so unused leases can wait for a shard that is slow. */
+        bool cleans_up_in_background;
 };
 
 struct receiver;

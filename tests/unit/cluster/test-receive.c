@@ -126,7 +126,8 @@ receive_by(struct client *c, uint32_t n_max, uint32_t lease_ms, usec_t wait_usec
                                                         .n_max = n_max,
                                                         .lease_ms = lease_ms,
                                                         .wait_usec = wait_usec,
-                                                        .timeout_usec = TIMEOUT_USEC },
+                                                        .timeout_usec = TIMEOUT_USEC,
+                                                        .cleans_up_in_background = true },
                              /* on_change= */ NULL,
                              NULL,
                              &v));
@@ -505,6 +506,103 @@ TEST(a_single_worker_gets_each_partition_in_order_through_two_gateways, .timeout
 TEST(a_single_worker_gets_each_partition_in_order_from_a_slow_shard, .timeout_sec = 120) {
         for (uint64_t seed = 1; seed <= 3; seed++)
                 check_order(seed, /* has_two_gateways= */ false);
+}
+
+/* ---- Disturbances during a receive ---- */
+
+enum disturbance {
+        DISTURB_SPLIT,
+        DISTURB_TRANSFER,
+        DISTURB_QUORUM,
+};
+
+/* Starts to disturb the shard of partition 0. It does not wait for a response, which would hold up the worker. */
+static void disturb(enum disturbance kind, struct broker_client *c) {
+        Drmq__Proto__TransferLeaderRequest transfer = DRMQ__PROTO__TRANSFER_LEADER_REQUEST__INIT;
+        Drmq__Proto__SplitRequest split = DRMQ__PROTO__SPLIT_REQUEST__INIT;
+        const struct sim_server *other_leader = leader_of(partition_at(1)->shard);
+        uint64_t id = partition_at(0)->id;
+
+        split.shard = transfer.shard = partition_at(0)->shard;
+        split.partition_id = &id;
+        split.n_partition_id = 1;
+        split.call = 1;
+        if (kind == DISTURB_SPLIT)
+                (void) broker_client_send(c, FRAME_SPLIT, &split, NULL, 0, NULL, 0);
+        else if (kind == DISTURB_TRANSFER)
+                (void) broker_client_send(c, FRAME_TRANSFER_LEADER, &transfer, NULL, 0, NULL, 0);
+        else
+                for (struct sim_server *s = f.servers; s < f.servers + CLUSTER_FIXTURE_NODES; s++)
+                        if (s != other_leader)
+                                sim_server_pause(s, 3 * USEC_PER_SEC);
+}
+
+/* A worker receives jobs from several shards while they are being sent. The leases last for an hour, so a job that is
+ * leased for nobody never arrives. */
+static void check_disturbance(enum disturbance kind, uint64_t seed) {
+        struct once *sends[150];
+        struct leaser *all[4 * ELEMENTSOF(sends)], *v = NULL;
+        size_t n_sent = 0, n_received = 0, n_leasers = 0;
+        usec_t send_usec = 0, deadline_usec;
+        struct broker_client c;
+        struct random random;
+        uint64_t shard;
+
+        random_init(&random, seed);
+        begin_seed(seed);
+        set_partitions(4);
+        RUN_UNTIL(leader_of(partition_at(0)->shard) != leader_of(partition_at(1)->shard));
+        shard = partition_at(0)->shard;
+        f.address = (struct address){
+                .host = leader_of(kind == DISTURB_SPLIT ? SHARD_METADATA : shard)->name,
+                .port = SIM_SERVER_PORT,
+        };
+        broker_client_connect(&c, &f.wire);
+
+        deadline_usec = now() + 2 * TIMEOUT_USEC;
+        while (n_received < ELEMENTSOF(sends)) {
+                ASSERT_LT(now(), deadline_usec);
+                if (n_sent < ELEMENTSOF(sends) && now() >= send_usec) {
+                        if (n_sent == 20)
+                                disturb(kind, &c);
+                        sends[n_sent] =
+                                send_begin((struct producer_message){ .partition = n_sent % 4 });
+                        n_sent++;
+                        send_usec = now() + random_between(&random, 0, 10 * USEC_PER_MSEC);
+                }
+                if (!v) {
+                        ASSERT_LT(n_leasers, ELEMENTSOF(all));
+                        v = all[n_leasers++] = receive_begin(
+                                (uint32_t) random_between(&random, 1, 3), LONG_MS, TIMEOUT_USEC);
+                }
+                (void) sim_world_step(f.world, now() + USEC_PER_MSEC);
+                if (leaser_result(v) != -EINPROGRESS) {
+                        ASSERT_OK(leaser_result(v));
+                        n_received += (size_t) leaser_result(TAKE_PTR(v));
+                }
+        }
+        for (size_t i = 0; i < n_leasers; i++)
+                (void) receive_end(all[i]);
+        for (size_t i = 0; i < n_sent; i++)
+                send_end(sends[i]);
+        ASSERT_EQ(partition_at(0)->shard != shard, kind == DISTURB_SPLIT);
+        broker_client_end(&c);
+        end();
+}
+
+TEST(a_split_leaves_no_job_leased_for_nobody, .timeout_sec = 120) {
+        for (uint64_t seed = 1; seed <= 40; seed++)
+                check_disturbance(DISTURB_SPLIT, seed);
+}
+
+TEST(a_transfer_leaves_no_job_leased_for_nobody, .timeout_sec = 120) {
+        for (uint64_t seed = 1; seed <= 5; seed++)
+                check_disturbance(DISTURB_TRANSFER, seed);
+}
+
+TEST(a_pause_of_the_quorum_leaves_no_job_leased_for_nobody, .timeout_sec = 120) {
+        for (uint64_t seed = 1; seed <= 30; seed++)
+                check_disturbance(DISTURB_QUORUM, seed);
 }
 
 /* ---- Ids ---- */
