@@ -280,12 +280,14 @@ def busy_partitions():
     m = Member("busy")
     assert [r[1] for r in m.fetch(max_records=500)] == list(range(500))
     Connection().call(produce_request("busy", {8: batch([b"x"] * 20), 9: batch([b"x"])}))
-    # If the last fetch's window is still open, partition 8 has leased 5 messages already, and the other 15 may follow.
-    n = len(m.fetch({7: [(0, 499, ACCEPT)]}, max_records=500))
-    assert n in (485, 500), n
-    # The member has not taken more than it asked for.
-    rest = len(Member("busy").fetch(max_records=500))
-    assert rest in (221, 721 - n), (n, rest)
+    # The busy partition leaves room for the other 21 messages. The last fetch's window may have leased 6 of them,
+    # which do not count while the closing window recalls them. The other 15 may then follow in the next response.
+    partitions = [r[0] for r in m.fetch({7: [(0, 499, ACCEPT)]}, max_records=500)]
+    n = partitions.count(7)
+    assert 479 <= n <= 485 <= len(partitions) <= 500, (n, len(partitions))
+    # The member has leased no more of that partition than it was sent.
+    rest = [r[1] for r in Member("busy").fetch(max_records=500) if r[0] == 7]
+    assert rest == list(range(500 + n, 1200)), (n, len(rest))
 
 
 def max_bytes():
