@@ -5,6 +5,7 @@
 import argparse
 import fcntl
 import json
+import math
 import os
 import re
 import signal
@@ -135,8 +136,15 @@ def excerpt(output: str) -> list[str]:
     return re.findall(pattern, output, re.M)[:8]
 
 
+def omit(tests: list[Test], results: Path) -> None:
+    text = f"NOT RUN, for lack of time ({len(tests)}): " + ", ".join(test.name for test in tests)
+    print(text)
+    with results.with_suffix(".omitted").open("a") as file:
+        print(text, file=file)
+
+
 def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path,
-        passes: Passes | None = None) -> list[tuple[Test, Verdict, Row]]:
+        passes: Passes | None = None, start_before: float = math.inf) -> list[tuple[Test, Verdict, Row]]:
     stop_signals = {number for number in supervise.STOP_SIGNALS if signal.getsignal(number) != signal.SIG_IGN}
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_BLOCK, stop_signals | {signal.SIGCHLD})
@@ -147,6 +155,9 @@ def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path,
         if waiting and (len(running) < jobs or (load.has_room() and len(running) < jobs + extra_jobs)):
             attempt = Attempt(waiting.pop(0), passes)
             running[attempt.pid] = attempt
+            if waiting and time.monotonic() >= start_before:
+                omit(waiting, results)
+                waiting = []
             continue
         for attempt in running.values():
             attempt.stop_if_lingering()
@@ -190,6 +201,8 @@ def main() -> int:
     parser.add_argument("--jobs", type=int, default=len(CORES), help="files to run at once")
     parser.add_argument("--extra-jobs", type=int, default=0, help="additional files to run while the cores are idle")
     parser.add_argument("--repeat", action="store_true", help="repeat a file once, alone, if it only missed deadlines")
+    parser.add_argument("--start-within", type=float, default=math.inf, metavar="SECONDS",
+                        help="after this time, start only one more file, and list the others as not run")
     parser.add_argument("--passes", type=Path, metavar="DIRECTORY",
                         help="store passes there, and skip the files that have passed with the same inputs; needs root")
     parser.add_argument("--times", type=Path, metavar="FILE", help="append the time of the whole run to FILE")
@@ -231,7 +244,8 @@ def main() -> int:
         known = recorded | reused
         update_results(options.results, *(known[test.name] for test in tests if test.name in known))
     tests, rows = [test for test in tests if test.name not in reused], []
-    for test, verdict, row in run(tests, options.jobs, options.extra_jobs, options.results, passes):
+    start_before = began + options.start_within
+    for test, verdict, row in run(tests, options.jobs, options.extra_jobs, options.results, passes, start_before):
         if options.repeat and verdict.may_repeat:
             print(f"Repeating {test.name} alone, because it only missed deadlines.")
             [(_, _, row)] = run([Test(test.path, test.settings, row["failures"])], 1, 0, options.results)

@@ -172,20 +172,21 @@ END
         mock bin/make 'for word; do [[ $word != TEST_FLAGS=* ]] || export "$word"; done
                 [ ! -e "./$1.sh" ] || exec tests/runner/run.py $TEST_FLAGS "$1.sh"
                 [ ! -e "./$1.broken" ]'
-        for suite in check check-crash check-matrix check-unit; do passes $suite.sh; done
+        for suite in check check-crash check-cluster check-bystanders check-matrix check-unit; do passes $suite.sh; done
         run -0 .ci/run
-        [ "${lines[-1]}" = '4 passed, 0 failed' ]
+        [ "${lines[-1]}" = '6 passed, 0 failed' ]
+        [[ $output != *'NOT RUN'* ]]
 
-        CI_REPEAT_BEFORE_SECONDS=0 run -0 .ci/run
-        [[ $output == *Summary*'NOT RUN'*'3 passed, 0 failed' ]]
+        CI_REPEAT_BEFORE_SECONDS=0 CI_START_BEFORE_SECONDS=0 run -0 .ci/run
+        [[ $output == *Summary*'NOT RUN'*sanitized*'NOT RUN'*'(1): check-cluster.sh'*'4 passed, 0 failed' ]]
 
         touch lint.broken
         run -1 .ci/run
-        [ "${lines[-1]}" = '4 passed, 1 failed' ]
+        [ "${lines[-1]}" = '6 passed, 1 failed' ]
 
         flaky check.sh
         flaky check-crash.sh
         run -1 .ci/run
         [[ $output == *Summary*'FAILED: check.sh: race'*'FAILED: check-crash.sh: race'*'FAILED step: '*'make lint'* ]]
-        [ "${lines[-1]}" = '2 passed, 2 failed' ]
+        [ "${lines[-1]}" = '4 passed, 2 failed' ]
 }
