@@ -266,6 +266,11 @@ static void note_checkpoint(struct sim_cluster_check *c, unsigned server, const 
         hash = hash_file(c->servers + server, path);
         if (hash == 0)
                 return;
+        /* The test of the scrubber can corrupt a checkpoint before its node reports it. */
+        if (sim_disk_name_has_flipped(c->servers[server].disk, path)) {
+                sim_skipped(c->verdict, "states");
+                return;
+        }
 
         for (size_t i = h->n_checkpoints; i-- > 0;)
                 if (h->checkpoints[i].index == s->checkpoint_index) {
