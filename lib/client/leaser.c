@@ -543,7 +543,7 @@ static bool has_doubt(const struct leaser *v) {
         return false;
 }
 
-/* I5. It waits for the other legs, because new metadata replaces them all. What cannot be sent is tried in the next step. */
+/* I5. It waits for the other legs, because new metadata replaces them all. If a request fails to start, the next step retries it. */
 static void resolve_doubts(struct leaser *v, usec_t now) {
         if (has_pending_leg(v) || call_is_pending(&v->metadata))
                 return;
