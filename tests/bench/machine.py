@@ -3,6 +3,7 @@
 """Prepares the machine for a turn, and reads what processes have used.
 
 machine.py use-pages MIB    uses that much memory, and frees it
+machine.py settle FOLDER    waits until synced writes there no longer stall
 machine.py evict FOLDER     drops its files from the page cache
 machine.py usage PID...     prints CPU time in microseconds, bytes from the disk, bytes to it, and bytes of all reads
 """
@@ -10,6 +11,7 @@ machine.py usage PID...     prints CPU time in microseconds, bytes from the disk
 import mmap
 import os
 import sys
+import tempfile
 import time
 
 
@@ -20,6 +22,21 @@ def use_pages(mib: int) -> None:
         if os.path.isdir("/sys/kernel/mm/transparent_hugepage"):
             memory.madvise(mmap.MADV_HUGEPAGE)
         memory[::mmap.PAGESIZE] = bytes(len(memory) // mmap.PAGESIZE)
+
+
+def settle(folder: str) -> None:
+    """Every two seconds, the kernel returns the pages that have been freed, and the virtual disk may stop meanwhile."""
+    with tempfile.TemporaryFile(dir=folder) as file:
+        began = stalled = time.monotonic()
+        while (now := time.monotonic()) < stalled + 2.2:
+            if now > began + 15:
+                print("machine.py: The disk still stalls after 15 seconds.", file=sys.stderr)
+                return
+            os.pwrite(file.fileno(), b"x", 0)
+            os.fdatasync(file.fileno())
+            if time.monotonic() > now + 0.03:
+                stalled = time.monotonic()
+            time.sleep(0.005)
 
 
 def evict(folder: str) -> None:
@@ -59,6 +76,8 @@ if __name__ == "__main__":
     match sys.argv[1:]:
         case "use-pages", amount:
             use_pages(int(amount))
+        case "settle", where:
+            settle(where)
         case "evict", where:
             evict(where)
         case "usage", *pids:

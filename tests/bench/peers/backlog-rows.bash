@@ -148,7 +148,7 @@ written_counters() {
 
 # Zeroes, indexes and checkpoints are written in bursts, so the bytes are those of all turns together.
 row_backlog-live() {
-        local topic=live partitions=100 name=Kafka figure_names=(-p50 -p99 -cpu) side kafka all batches log zeroes journal
+        local topic=live partitions=100 pages_for=peer name=Kafka figure_names=(-p50 -p99 -cpu) side kafka all batches log zeroes journal
         local live_rate=4000 # at the full rate, the Java clients alone can fill two cores
 
         use_backlog_servers

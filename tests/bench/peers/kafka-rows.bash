@@ -47,7 +47,7 @@ prepare() { # PARTITIONS
 
 compare_producers() { # PARTITIONS NAME=VALUE...
         prepare "$1"
-        used_mib=$bulk_mib compare kafka Kafka ask produce "seconds=$duration" "${@:2}"
+        bulk compare kafka Kafka ask produce "seconds=$duration" "${@:2}"
 }
 
 row_kafka-small() { compare_producers 6 size=100 "${large_batches[@]}"; }
@@ -60,7 +60,8 @@ row_kafka-synced() {
         use_warm_kafka
         side=kafka create 6 flush.messages=1 >/dev/null
         side=drmq create 6 >/dev/null
-        used_mib=$bulk_mib compare kafka "Kafka, synced" ask produce producers=6 "seconds=$duration" size=1024 "${large_batches[@]}"
+        # Kafka waits for the disk too, so it gets no more pages than it can fill.
+        bulk_mib=$used_mib bulk compare kafka "Kafka, synced" ask produce producers=6 "seconds=$duration" size=1024 "${large_batches[@]}"
 }
 
 fill() { ask produce size=100 "count=$1" "${large_batches[@]}" "${@:2}" >/dev/null; } # COUNT [NAME=VALUE]...
@@ -95,7 +96,7 @@ row_kafka-commit() {
 
 row_kafka-delivery() {
         prepare 1
-        compare kafka Kafka ask latency rate=500 "seconds=$((2 * duration))" linger.ms=0
+        pages_for=peer compare kafka Kafka ask latency rate=500 "seconds=$((2 * duration))" linger.ms=0
 }
 
 # ---- Mirrors: each copies a topic of its own from Kafka to DRMQ ----
@@ -201,7 +202,7 @@ reappear() {
 compare_pauses() { # FAIL RECOVER
         use client-1 "drmq-$nodes" "kafka-$nodes"
         on_both create 1
-        take_turns kafka Kafka pause_turn "$@"
+        pages_for=neither take_turns kafka Kafka pause_turn "$@"
 }
 row_kafka-kill() { compare_pauses cluster_kill restart; }
 row_kafka-vanish() {

@@ -28,7 +28,7 @@ compare_loads() {
         compare "$1" "$2" generator_turn "${@:3}"
 }
 
-row_small() { used_mib=$bulk_mib compare_loads rabbitmq "RabbitMQ streams" "$rate" send --size 100 --in-flight 40000 -n "$messages"; }
+row_small() { bulk compare_loads rabbitmq "RabbitMQ streams" "$rate" send --size 100 --in-flight 40000 -n "$messages"; }
 row_producers() { compare_loads redis "Redis streams" "$rate" send --size 50 --producers 200 --in-flight 1 "${timed[@]}"; }
 
 row_read() {
@@ -58,7 +58,7 @@ large_turn() {
 row_large() {
         use drmq-1
         delete_later drmq-1 "$row"
-        used_mib=$bulk_mib compare disk "the disk" large_turn
+        bulk compare disk "the disk" large_turn
 }
 
 # ---- Long runs without a peer, which print the result of drmq-bench ----

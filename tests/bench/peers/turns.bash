@@ -9,6 +9,8 @@ figure_names=('' -p99)
 # The memory that is used and freed before each turn. It must exceed what a turn adds to the page cache.
 used_mib=256
 bulk_mib=$((1400 * duration))
+# The sides that get it: both, peer or neither. The disk may stall while the unused rest returns to the host.
+pages_for=both
 
 machine() { "$root/tests/bench/machine.py" "$@"; }
 peer_name() { if [ -n "$other_build" ]; then echo "the other build"; else echo "$1"; fi; } # NAME
@@ -23,11 +25,22 @@ compiler_usec() {
         done | sed 's/comm$/schedstat/' | xargs -r cat | awk '{ nsec += $1 } END { printf "%.0f\n", nsec / 1000 }'
 }
 
+prepare_turn() {
+        if [[ $pages_for == peer && ($side == drmq || $side == disk || -n $other_build) ]]; then
+                machine settle "$work"
+        elif [ "$pages_for" != neither ]; then
+                machine use-pages "$used_mib"
+        fi
+}
+
+# bulk COMMAND... runs a comparison of bulk writes, which DRMQ does not make through the page cache.
+bulk() { pages_for=peer used_mib=$bulk_mib "$@"; }
+
 # measure LABEL TURN... prints the compilers' share of a core in percent, and the figures of the turn.
 measure() {
         local before begin figures percent
 
-        machine use-pages "$used_mib"
+        prepare_turn
         before=$(compiler_usec) begin=${EPOCHREALTIME/./}
         figures=$("${@:2}")
         percent=$((100 * ($(compiler_usec) - before) / (${EPOCHREALTIME/./} - begin)))
@@ -121,6 +134,7 @@ delete_later() { echo "$2" >>"$work/servers/$1/topics"; }
 
 delete_topics_drmq() {
         cluster_ask
+        wait_whole # a node that the last row has stopped cannot clean until it has caught up
         sort -u "$server/topics" | xargs drmqctl topics delete --yes >/dev/null
         drmqctl clean --wait --timeout 2min >/dev/null 2>"$work/clean" || die "$(cat "$work/clean")"
 }
