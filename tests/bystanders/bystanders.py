@@ -225,8 +225,10 @@ def main(name, patterns):
     results["the guides name the exemptions"] = list(unnamed_exemptions())
     for number, (case, faults) in enumerate(results.items(), 1):
         shown = faults[:5] + [f"and {len(faults) - 5} more"] * (len(faults) > 5)
+        # The runner's summary shows only the name of a failed case.
+        cause = ": " + " ".join(faults[0].replace("#", "").split())[:400] if faults else ""
         print(*(f"# {line}\n" for line in "\n".join(shown).splitlines()), "not " * bool(faults),
-              f"ok {number} - seed {seed}: {case}", sep="")
+              f"ok {number} - seed {seed}: {case}{cause}", sep="")
 
     pauses = run.pauses()
     (TOP / f"build/bystanders/pauses-{name}.tsv").write_text(
