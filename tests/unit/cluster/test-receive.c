@@ -605,6 +605,137 @@ TEST(a_pause_of_the_quorum_leaves_no_job_leased_for_nobody, .timeout_sec = 120) 
                 check_disturbance(DISTURB_QUORUM, seed);
 }
 
+/* ---- Planned events on a busy machine ---- */
+
+#define BUSY_JOBS 200u
+#define BUSY_BATCH 10u
+
+/* Receives jobs, works on them for a while, and acknowledges them, as a client of the gateway does. */
+struct busy_worker {
+        struct leaser *leaser;
+        struct receipts *acks;
+        usec_t ack_usec; /* 0: it has no jobs */
+        struct leaser *finished[2 * BUSY_JOBS];
+        size_t n_finished;
+};
+
+/* Returns the number of jobs whose acknowledgement has just succeeded. */
+static size_t busy_worker_step(struct busy_worker *w, struct random *random) {
+        struct receipt receipts[BUSY_BATCH];
+        size_t n;
+
+        if (!w->leaser)
+                w->leaser = receive_begin(BUSY_BATCH, LONG_MS, 3 * TIMEOUT_USEC);
+        if (leaser_result(w->leaser) == -EINPROGRESS)
+                return 0;
+        ASSERT_STREQ(leaser_result(w->leaser) < 0 ? leaser_error(w->leaser) : "", "");
+        n = (size_t) leaser_result(w->leaser);
+        w->ack_usec = w->ack_usec ?: now() + random_between(random, 0, 300 * USEC_PER_MSEC);
+        if (!w->acks && now() >= w->ack_usec) {
+                const struct receipts_config config = { .receipts = receipts,
+                                                        .n = n,
+                                                        .kind = SETTLE_ACK,
+                                                        .deadline_usec = now() + TIMEOUT_USEC };
+
+                for (size_t i = 0; i < n; i++)
+                        receipts[i] = *leaser_receipt(w->leaser, i);
+                ASSERT_OK(receipts_new(sender.roster, &config, &w->acks));
+        }
+        if (!w->acks || receipts_result(w->acks) == -EINPROGRESS)
+                return 0;
+
+        ASSERT_STREQ(receipts_error(w->acks), "");
+        for (size_t i = 0; i < n; i++)
+                ASSERT_OK(receipts_result_of(w->acks, i));
+        w->acks = receipts_free(w->acks);
+        w->ack_usec = 0;
+        w->finished[w->n_finished++] = TAKE_PTR(w->leaser);
+        return n;
+}
+
+/* Stalls a process for less than an election timeout. */
+static void stall_one(struct random *random) {
+        const usec_t usec = random_between(random, 1, 150) * USEC_PER_MSEC;
+        const uint64_t i = random_between(random, 0, CLUSTER_FIXTURE_NODES + 1);
+
+        if (i < CLUSTER_FIXTURE_NODES)
+                sim_server_pause(f.servers + i, usec);
+        else
+                sim_process_pause((i == CLUSTER_FIXTURE_NODES ? sender : worker).process,
+                                  now() + usec);
+}
+
+/* Sends the request to every node, because only the leader accepts it. */
+static void send_to_all(struct broker_client *nodes, enum frame_type type, const void *message) {
+        for (size_t i = 0; i < CLUSTER_FIXTURE_NODES; i++)
+                (void) broker_client_send(nodes + i, type, message, NULL, 0, NULL, 0);
+}
+
+static void check_busy_machine(uint64_t seed) {
+        Drmq__Proto__TransferLeaderRequest transfer = DRMQ__PROTO__TRANSFER_LEADER_REQUEST__INIT;
+        Drmq__Proto__SplitRequest split = DRMQ__PROTO__SPLIT_REQUEST__INIT;
+        struct broker_client nodes[CLUSTER_FIXTURE_NODES];
+        struct busy_worker workers[4] = {};
+        struct once *sends[BUSY_JOBS];
+        size_t n_sent = 0, n_acknowledged = 0;
+        usec_t send_usec = 0, deadline_usec;
+        struct random random;
+        uint64_t id;
+
+        random_init(&random, seed);
+        begin_seed(seed);
+        set_partitions(4);
+        id = partition_at(seed % 4)->id;
+        split.shard = partition_at(seed % 4)->shard;
+        split.partition_id = &id;
+        split.n_partition_id = split.call = 1;
+        for (size_t i = 0; i < CLUSTER_FIXTURE_NODES; i++) {
+                f.address = (struct address){ .host = f.servers[i].name, .port = SIM_SERVER_PORT };
+                broker_client_connect(nodes + i, &f.wire);
+        }
+
+        deadline_usec = now() + 2 * TIMEOUT_USEC;
+        while (n_acknowledged < BUSY_JOBS) {
+                ASSERT_LT(now(), deadline_usec);
+                if (n_sent < BUSY_JOBS && now() >= send_usec) {
+                        transfer.shard = random_between(&random, 0, 3);
+                        if (n_sent == 20)
+                                send_to_all(nodes, FRAME_SPLIT, &split);
+                        else if (n_sent > 40 && n_sent % 20 == 0)
+                                send_to_all(nodes, FRAME_TRANSFER_LEADER, &transfer);
+                        if (random_between(&random, 0, 3) == 0)
+                                stall_one(&random);
+                        sends[n_sent] =
+                                send_begin((struct producer_message){ .partition = n_sent % 4 });
+                        n_sent++;
+                        send_usec = now() + random_between(&random, 0, 40 * USEC_PER_MSEC);
+                }
+                for (size_t i = 0; i < ELEMENTSOF(workers); i++)
+                        n_acknowledged += busy_worker_step(workers + i, &random);
+                (void) sim_world_step(f.world, now() + USEC_PER_MSEC);
+        }
+
+        for (size_t i = 0; i < n_sent; i++)
+                send_end(sends[i]);
+        cluster_fixture_run(&f, USEC_PER_SEC);
+        ASSERT_EQ(n_acknowledged, BUSY_JOBS);
+        for (struct busy_worker *w = workers; w < workers + ELEMENTSOF(workers); w++) {
+                ASSERT_TRUE(!w->leaser || leaser_result(w->leaser) == -EINPROGRESS);
+                leaser_free(w->leaser);
+                for (size_t i = 0; i < w->n_finished; i++)
+                        (void) receive_end(w->finished[i]);
+        }
+        RUN_UNTIL(partition_at(seed % 4)->shard != split.shard);
+        for (size_t i = 0; i < CLUSTER_FIXTURE_NODES; i++)
+                broker_client_end(nodes + i);
+        end();
+}
+
+TEST(a_split_and_transfers_fail_no_send_receive_or_acknowledgement, .timeout_sec = 120) {
+        for (uint64_t seed = 1; seed <= 12; seed++)
+                check_busy_machine(seed);
+}
+
 /* ---- Ids ---- */
 
 static struct once *id_begin(struct once_config config, struct producer_message m) {
