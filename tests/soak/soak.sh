@@ -15,7 +15,7 @@ first=${SOAK_FIRST:-$(date +%s%3N)}
 select_steps "\
 analyzer              idle   DRMQ_DEEP=1 TESTS=tests/lint/check-tidy.sh lint
 first-seeds           idle   check-seeds
-bystanders            cores  FIRST_SEED=$first check-bystanders
+bystanders            half   FIRST_SEED=$first check-bystanders
 seeds                 cores  FIRST_SEED=$first SOAK=${SOAK:-30min} check-new-seeds
 model                 cores  MODEL=${SOAK:-30min}:$first check-model
 fuzz                  cores  FUZZ_SECONDS=${FUZZ_SECONDS:-60} fuzz" "$@"
