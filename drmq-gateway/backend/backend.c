@@ -25,8 +25,6 @@
 #define PROBE_THREADS 2u
 #define LOGIN_THREADS 4u
 #define PROVIDER_THREADS 2u
-/* A node delays a throttled login by up to three seconds. */
-#define LOGIN_USEC (5 * USEC_PER_SEC)
 /* A backend keeps connections open, so the cache grows past its minimum only while there is room for them. */
 #define CACHED_MIN 128u
 #define CACHED_MAX 8000u
@@ -561,13 +559,11 @@ int backend_submit(struct backend *b, struct job *j) {
         return pool_submit(b->all->pool, j, b->all->gateway->config.timeout_usec);
 }
 
-int backend_submit_login(struct backend *b, struct job *j) {
+int backend_submit_login(struct backend *b, struct job *j, usec_t timeout_usec) {
         const struct credential *c = &b->credential;
         const bool is_outside =
                 c->kind == CREDENTIAL_TOKEN && oidc_is_token(c->secret, strlen(c->secret));
 
         j->credential = c;
-        return pool_submit(is_outside ? b->all->outside_logins : b->all->logins,
-                           j,
-                           MIN(b->all->gateway->config.timeout_usec, LOGIN_USEC));
+        return pool_submit(is_outside ? b->all->outside_logins : b->all->logins, j, timeout_usec);
 }

@@ -67,7 +67,7 @@ int backend_connect(struct backend *b, drmq_client **ret);
 /* Runs @j with a client of @b, which the caller keeps referenced until then. Returns 0, or -EBUSY. */
 int backend_submit(struct backend *b, struct job *j);
 /* Runs @j with a new client of @b, in the pool for logins. Returns 0, or -EBUSY. */
-int backend_submit_login(struct backend *b, struct job *j);
+int backend_submit_login(struct backend *b, struct job *j, usec_t timeout_usec);
 /* How long the brokers would now delay a request because of @quota. */
 usec_t backend_throttle(const struct backend *b, enum drmq_quota quota);
 

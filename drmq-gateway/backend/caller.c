@@ -273,7 +273,15 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
         mem_free(l);
 }
 
-static int start_login(struct backend *b, const char *host) {
+/* A route that works without the brokers must respond before a scraper gives up, which takes ten seconds by default.
+ * Its limit still exceeds the three seconds by which a node can delay a throttled login. */
+static usec_t login_timeout(const struct http_request *q) {
+        const usec_t usec = q->gateway->config.timeout_usec;
+
+        return q->route->works_without_brokers ? MIN(usec, 5 * USEC_PER_SEC) : usec;
+}
+
+static int start_login(struct backend *b, const char *host, usec_t timeout_usec) {
         struct login_attempt *l = new (struct login_attempt, 1);
 
         if (!l)
@@ -287,7 +295,7 @@ static int start_login(struct backend *b, const char *host) {
         list_init(&l->waiting);
         (void) snprintf(l->host, sizeof(l->host), "%s", host);
         charge(host, &b->credential, /* is_refund= */ false);
-        if (backend_submit_login(b, &l->job) < 0) {
+        if (backend_submit_login(b, &l->job, timeout_usec) < 0) {
                 mem_free(l);
                 return -EBUSY;
         }
@@ -330,7 +338,7 @@ static int log_in(struct http_request *q,
         if (b->is_verified || credential->kind == CREDENTIAL_ANONYMOUS)
                 return next(q);
 
-        if (!b->login && start_login(b, host_of(q, host)) < 0) {
+        if (!b->login && start_login(b, host_of(q, host), login_timeout(q)) < 0) {
                 (void) http_fail(q, 503, "Too many logins are in progress.");
                 backend_uncache(b);
                 return -EBUSY;

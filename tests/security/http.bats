@@ -443,3 +443,17 @@ has_receiver() { drmqctl groups describe "$1" --json | jq -e '.members == 1'; }
         call thrifty POST "$queue/receive"
         jq -e '.status == 429 or .messages == []' "$reply"
 }
+
+@test "a first login waits for a stalled node as long as --timeout allows, but not for /metrics" {
+        add_user patient
+        add_user scraper
+        start_gateway_as other --timeout 2min
+        kill -STOP "$(<"$(drmqd_dir)/pid")"
+        curl -sS --fail-with-body --noproxy '*' -m 120 -u 'patient:the secret of patient' "$url/topics" 3>&- &
+        waiting=$!
+        call scraper GET /metrics || true
+        let_time_pass 2 'the other login must outlast the limit of /metrics'
+        kill -CONT "$(<"$(drmqd_dir)/pid")"
+        replies 200
+        wait "$waiting"
+}
