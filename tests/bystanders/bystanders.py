@@ -25,6 +25,7 @@ from observer import Observer
 
 PYTHON = TOP / "build/bystanders/venv/bin/python"
 LATECOMERS = 4
+WAVE = 12  # bystanders that start together; more can keep the servers from responding on two cores
 SLOW = 10  # seconds after which the state of a bystander that lags is saved with the logs
 ALLOWED_BY_A_KILL = "error", "repeat", "attempt"
 CRASH = re.compile(r".*(Sanitizer|runtime error: |Assertion .* failed).*")
@@ -55,10 +56,12 @@ class Run:
 
     def start(self, rows, replicas=None):
         self.n_started += 1
-        with ThreadPoolExecutor(3) as pool:
-            started = list(pool.map(
-                lambda row: self.observer.start(row, f"{row.name}-{self.n_started}", replicas), rows))
-        self.settle(started)
+        rows, started = list(rows), []
+        for first in range(0, len(rows), WAVE):
+            with ThreadPoolExecutor(3) as pool:
+                started += pool.map(lambda row: self.observer.start(row, f"{row.name}-{self.n_started}", replicas),
+                                    rows[first:first + WAVE])
+            self.settle(started[first:])
         return started
 
     def start_more(self, replicas=None):
