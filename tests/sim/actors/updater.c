@@ -47,6 +47,7 @@ struct sim_updater {
         struct batch_seal seal;
         struct slice batch;
         uint64_t offset;       /* of the fetch */
+        bool is_left_behind;   /* the replica that has served the fetch */
         uint64_t clean_offset; /* a replica had only latest values below it */
         union {
                 struct produce_slice produce;
@@ -103,12 +104,13 @@ static void on_missing(struct sim_updater *u, uint64_t first, uint64_t end) {
 static bool check_record(struct sim_updater *u, const struct record *record) {
         const uint64_t offset = (uint64_t) record->offset;
         const struct update *x = offset < u->end ? u->updates + offset : NULL;
+        bool is_dropped;
 
         if (!x || x->tag == 0)
                 return false;
 
-        if (u->dropped_below[x->key] > 0)
-                sim_checked(u->all->verdict, "revived");
+        is_dropped = u->dropped_below[x->key] > 0 &&
+                     sim_checked_if(u->all->verdict, "revived", !u->is_left_behind);
         if (record->key_size != 1 || record->key[0] != x->key ||
             !record->value != x->is_tombstone ||
             (record->value && record->value[VALUE_BYTES - 1] != x->tag))
@@ -116,7 +118,7 @@ static bool check_record(struct sim_updater *u, const struct record *record) {
                               "acknowledged",
                               "offset %" PRIu64 " of the compacted topic has another message",
                               offset);
-        else if (offset < u->dropped_below[x->key])
+        else if (is_dropped && offset < u->dropped_below[x->key])
                 sim_violation(u->all->verdict,
                               "revived",
                               "key %u is served at offset %" PRIu64
@@ -160,6 +162,8 @@ static void on_fetched(struct sim_updater *u, const Drmq__Proto__FetchResponse *
         if (m->n_partition != 1 || m->partition[0]->error)
                 return;
 
+        u->is_left_behind = sim_cluster_check_is_left_behind(
+                u->all->check, roster_session_node(u->actor.roster, u->call.session), u->shard);
         for (size_t i = 0; i < u->call.table.size / sizeof(*rows); i++) {
                 struct batch_view v;
 

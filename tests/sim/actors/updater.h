@@ -6,7 +6,8 @@
  * any replica. It repeats each batch until it is acknowledged, so it knows every message. Its checkers are:
  *
  *     latest    no replica leaves out the latest value of a key
- *     revived   once a replica has dropped a tombstone, none serves an older message of its key
+ *     revived   once a replica has dropped a tombstone, none serves an older message of its key; this does not apply to
+ *               a replica that was removed while it was cut off, because the others no longer wait for it
  *
  * The run also waits, after the faults have ended, until a replica serves nothing but the latest values.
  */

@@ -953,3 +953,27 @@ void sim_cluster_check_judge(struct sim_cluster_check *c) {
         }
         judge_settings(c);
 }
+
+static const struct shard *running_replica(const struct sim_server *server, uint64_t shard) {
+        const struct shard *s = server->broker ? broker_find_shard(server->broker, shard) : NULL;
+
+        return s && s->raft ? s : NULL;
+}
+
+bool sim_cluster_check_is_left_behind(const struct sim_cluster_check *c,
+                                      uint64_t node_id,
+                                      uint64_t shard) {
+        const struct shard *own = c && node_id > 0 && node_id <= c->n_servers
+                                          ? running_replica(c->servers + node_id - 1, shard)
+                                          : NULL;
+
+        for (unsigned i = 0; own && raft_leader(own->raft) == 0 && i < c->n_servers; i++) {
+                const struct shard *s = running_replica(c->servers + i, shard);
+
+                if (s && s->state->index > own->state->index &&
+                    !membership_find(
+                            raft_committed_membership(s->raft), own->node_id, own->incarnation))
+                        return true;
+        }
+        return false;
+}

@@ -41,6 +41,10 @@ void sim_cluster_check_on_acknowledged(struct sim_cluster_check *c,
                                        uint64_t offset);
 /* Whether every shard has a leader, and all of its replicas have applied the same. */
 bool sim_cluster_check_is_settled(const struct sim_cluster_check *c);
+/* Whether the shard has removed this node's replica, and that replica has no leader from which it could learn that. */
+bool sim_cluster_check_is_left_behind(const struct sim_cluster_check *c,
+                                      uint64_t node_id,
+                                      uint64_t shard);
 /* Into the trace: how all replicas are. */
 void sim_cluster_check_tell(const struct sim_cluster_check *c);
 /* Whether one disk could be lost, and nothing with it: all is on three at least, and nobody waits for
