@@ -107,6 +107,8 @@ add_slice(struct builder *b, const struct entry *e, const struct entry_slice *s,
         };
         struct row_extent *extent;
 
+        assert(b->found && t->extents); /* reserve() */
+
         if (*slot == 0) {
                 t->extents[t->n_extents++] = (struct row_extent){ .table = t,
                                                                   .partition_id = s->partition_id,

@@ -422,19 +422,27 @@ static void packer_flush(struct packer *p) {
         p->step = (struct run_step){};
 }
 
+static uint64_t step_start_ms(const struct packer *p, uint64_t time_ms, unsigned shift) {
+        const uint64_t length_ms = p->step_ms << shift;
+
+        assert(length_ms > 0);
+
+        return time_ms - time_ms % length_ms;
+}
+
 /* A step grows to at most half of its age, and only as far as is needed to merge it with the next one. */
 static void packer_add(struct packer *p, const struct run_step *step) {
         const uint64_t age_ms = p->now_ms - MIN(p->now_ms, step->start_ms);
         unsigned shift = MAX(step->shift, p->step.shift);
 
-        while (step->start_ms / (p->step_ms << shift) != p->step.start_ms / (p->step_ms << shift))
+        while (step_start_ms(p, step->start_ms, shift) != step_start_ms(p, p->step.start_ms, shift))
                 if (++shift > SHIFT_MAX || p->step_ms << shift > age_ms / 2) {
                         packer_flush(p);
                         shift = step->shift;
                         break;
                 }
         p->step.shift = shift;
-        p->step.start_ms = step->start_ms - step->start_ms % (p->step_ms << shift);
+        p->step.start_ms = step_start_ms(p, step->start_ms, shift);
         p->step.last_ms = step->last_ms;
         run_sums_add(&p->step.sums, &step->sums);
         run_step_add_counts(step, p->counts);
