@@ -21,6 +21,19 @@ dead_letters() {
         timeout 30 drmq-recv "dlq.g.$topic" -e 2>/dev/null
 }
 
+has_exited() { ! kill -0 "$1" 2>/dev/null; }
+
+# stop_with_signals N PID: delivers SIGTERM exactly N times, and returns the exit status of the process.
+stop_with_signals() {
+        for _ in $(seq "$1"); do
+                # The kernel merges a signal with one that is still pending.
+                wait_until grep -qx 'ShdPnd:.0*' "/proc/$2/status" || return
+                kill -TERM "$2"
+        done
+        wait_until has_exited "$2" || return
+        wait "$2"
+}
+
 @test "the value is on stdin, the rest in the environment" {
         drmqctl topics create "$topic" --partitions 2
         drmq-send "$topic" --json <<<'{"key":"K","value":"a\nb","partition":1,"timestamp":77}'
@@ -176,9 +189,7 @@ b|$topic 1 0 K 77 1"
         work 'cat; echo' --idle 2s
         prints ''
         grep -vx 3 <(seq 20) | cmp - <(sort -n "$BATS_TEST_TMPDIR/out")
-        is_leaving() { kill -TERM $! 2>/dev/null || true; ! kill -0 $! 2>/dev/null; }
-        wait_until is_leaving
-        wait $!
+        stop_with_signals 2 $!
         work 'cat; echo' --tries 1
         prints 3
 }
@@ -204,11 +215,17 @@ b|$topic 1 0 K 77 1"
         drmq-send "$topic" x
         drmq-recv "$topic" -g g --tries 1 --exec 'echo begun; tail -f /dev/null; echo never' >"$BATS_TEST_TMPDIR/out" 3>&- &
         wait_until has_lines "$BATS_TEST_TMPDIR/out" 1
-        kill -TERM $!
-        is_leaving() { kill -TERM $! 2>/dev/null || true; ! kill -0 $! 2>/dev/null; }
-        wait_until is_leaving
-        wait $!
+        stop_with_signals 2 $!
         cmp "$BATS_TEST_TMPDIR/out" <(echo begun)
+        work 'cat; echo' --tries 1
+        prints x
+}
+
+@test "a third signal kills a command that ignores the second" {
+        drmq-send "$topic" x
+        drmq-recv "$topic" -g g --tries 1 --exec 'trap "" TERM; echo begun; tail -f /dev/null' >"$BATS_TEST_TMPDIR/out" 3>&- &
+        wait_until has_lines "$BATS_TEST_TMPDIR/out" 1
+        stop_with_signals 3 $!
         work 'cat; echo' --tries 1
         prints x
 }
