@@ -8,16 +8,16 @@ file_timeout=10800
 # shellcheck source=tests/runner/steps.bash
 . tests/runner/steps.bash
 
-# The cheap steps come first, beside two that leave most of the CPU time to them.
+# The cheap steps come first, beside three that leave most of the CPU time to them.
 select_steps "\
 threads               cores  CPPFLAGS= check-threads
 fuzz                  cores  FUZZ_SECONDS=5 fuzz
 lint                  idle   DRMQ_LONG=1 lint-interop lint
-sanitized-unit        idle   check-unit
-model                 cores  MODEL=2min check-model check-matrix
-interop               cores  check-interop
 simulator             idle   DRMQ_LONG=1 check-sim
 sanitized-simulator   idle   check-seeds check-sim
+model                 cores  MODEL=2min check-model check-matrix
+sanitized-unit        cores  check-unit
+interop               cores  check-interop
 sanitized-suites      fill   check-gateway check-kafka check-security
 sanitized-bystanders  half   check-bystanders
 suites                fill   DRMQ_LONG=1 $(echo check-{crash,storage,volumes,cluster,systemd,clients,mirror,cold,package,optimized,sqs,upgrade,tools,runner})" "$@"
