@@ -19,6 +19,8 @@ PROGRAMS = Path(__file__).resolve().parent / "programs"
 RELEASE = re.search(r"^RELEASES := .* (\w+)$", (TOP / "Makefile").read_text(), re.M)[1]
 PREVIOUS = TOP / "build/release" / RELEASE
 TICK = 0.25
+# Sanitized servers cannot keep up with the full traffic on two cores.
+SLOWDOWN = 4 if os.environ.get("SANITIZE") else 1
 
 
 @dataclass
@@ -94,7 +96,7 @@ class Application:
 
     def feed(self, now):
         if self.input and self.is_feeding and now >= self.next_feed and len(self.waiting) < self.row.backlog:
-            self.next_feed = now + self.row.period - TICK / 2
+            self.next_feed = now + self.row.period * SLOWDOWN - TICK / 2
             numbers = range(len(self.fed) + 1, len(self.fed) + 1 + self.row.burst)
             for number in numbers:
                 self.expect(number, now)
