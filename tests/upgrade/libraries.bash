@@ -11,7 +11,8 @@ make_exceptions() {
         # RELEASES LIBRARIES FILE SCRIPT REASON
         except '*' '*' tests/clients/node.bats '/^@test "eslint/a skip' \
                 'It checks the current sources, as tests/clients/node.bats does.'
-        except '*' current clients/python/tests/test_processes.py '/unserved.status/s/== \(.*\)/in (\1, (None, "ready"))/' \
+        except '@(c129406b|a4424656|9354c140)' current clients/python/tests/test_processes.py \
+                '/unserved.status/s/== \(.*\)/in (\1, (None, "ready"))/' \
                 'It expects that the state of a job is unknown before a worker has joined. With a declared group, it is known.'
         except '@(c129406b|a4424656)' current clients/node/test/tasks.test.mts 's/JSON.parse(request)/JSON.parse(request || "{}")/' \
                 "Its proxy expects a body in every request. A worker now also reads its group's settings."
