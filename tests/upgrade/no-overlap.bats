@@ -18,7 +18,22 @@ teardown() { stop_drmqd "$node"; }
         old drmqctl schedules alter alone --header a=b
         old drmqctl schedules add alone jobs --every 2h --or-alter
         drmqctl schedules list --json | jq -e '.when == "every 2h, no overlap"'
-        run ! old drmqctl log dump "$(drmqd_dir "$node")/data"
+}
+
+@test "the released tools do not overlook the flag in a data directory" {
+        local directory
+
+        directory=$(drmqd_dir "$node")/data
+        start_drmqd_as "$node"
+        drmqctl schedules add alone jobs --every 1h --no-overlap
+        run ! old drmqctl log verify "$directory"
+        # Before 0.7.0, the tools recognize a newer format only in a checkpoint, which the node writes when it stops.
+        if [ "$release_level" -lt 11 ]; then
+                run -0 old drmqctl log dump "$directory"
+                [[ $output == *'unknown operation'* ]]
+                stop_drmqd "$node"
+        fi
+        run ! old drmqctl log dump "$directory"
         [[ $output == *'newer format'* ]]
 }
 
