@@ -87,7 +87,7 @@ int incoming_scan(struct io *io,
                   enum entry_verify verify,
                   struct log_scan **ret);
 
-/* Reads a received pack, and adds its corrupt places to @n_corrupt. They are not an error: the sender may
+/* Reads a received pack, and increments @n_corrupt if it is corrupt. That is not an error: the sender may
  * have no better copy, and each batch can be repaired by itself later. Return: 0; -ENOMEM, …. */
 int incoming_verify_pack(
         struct io *io, const char *dir, uint64_t shard, uint64_t id, uint64_t *n_corrupt);

@@ -27,11 +27,12 @@ holds() { # TEXT [OPTION OF drmq-recv]...
         [ "$(contents "${@:2}")" = "$1" ]
 }
 
+is_in_one_file() { file=$(grep -lsF "$2" "$(shard "$1")"/*.{pack,seg}); [ -f "$file" ]; }
+
 # Changes the first byte of the text in the node's store, once the cleaner has unlinked its older copies.
 corrupt() { # NODE TEXT
         local file
 
-        is_in_one_file() { file=$(grep -lsF "$2" "$(shard "$1")"/*.{pack,seg}); [ -f "$file" ]; }
         wait_until is_in_one_file "$@"
         printf X | dd of="$file" bs=1 conv=notrunc status=none seek="$(grep -abo "$2" "$file" | cut -d : -f 1)"
 }
@@ -139,7 +140,18 @@ resumes() { # DIR
         for node in 1 2 3; do holds "$compacted" --read-from "$node"; done
 }
 
-@test "a replica repairs a corrupt pack that it has received from the leader" {
+# Changes the last row of the pack that has the text. One extent and the trailer follow that row, with 80 bytes each.
+corrupt_row() { # NODE TEXT
+        local file
+
+        wait_until is_in_one_file "$@"
+        file=${file%.*}.pack
+        printf XXXX | dd of="$file" bs=1 conv=notrunc status=none seek=$(($(stat -c %s "$file") - 200))
+        run ! drmqctl log verify "$(cluster_data "$1")"
+        [[ $output == *'the rows are corrupt'* ]]
+}
+
+repairs_received_pack() { # corrupt|corrupt_row
         cluster_start 3 --set log.clean_within=1s
         cluster_keep_leaders 1
         leader=$(cluster_leader 1) new=$(cluster_follower 1)
@@ -147,13 +159,16 @@ resumes() { # DIR
         for node in 1 2 3; do wait_until holds "$compacted" --read-from "$node"; done
         drmqctl clean --wait
 
-        corrupt "$leader" ONLY
+        "$1" "$leader" ONLY
         cluster_kill "$new"
         cluster_wipe "$new"
         cluster_node_start "$new"
         # A reader of the running node would start the repair itself.
         wait_until holds "$compacted" --dir "$(cluster_data "$new")"
 }
+
+@test "a replica repairs a corrupt batch in a pack that it has received from the leader" { repairs_received_pack corrupt; }
+@test "a replica repairs a corrupt row in a pack that it has received from the leader" { repairs_received_pack corrupt_row; }
 
 @test "a deleted key does not come back through a repair from a replica that has not compacted" {
         cluster_start 3 --set log.clean_within=1s

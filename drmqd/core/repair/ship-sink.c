@@ -549,8 +549,7 @@ static void on_finished(struct ship_sink *s, int r) {
                       LOG_ERR,
                       DRMQ_MESSAGE_CORRUPTION_FOUND,
                       FIELDS(FIELD_SHARD(s->config.shard)),
-                      "The packs that the leader of shard %" PRIu64 " sent are corrupt in %" PRIu64
-                      " place(s)",
+                      "The leader of shard %" PRIu64 " has sent %" PRIu64 " corrupt pack(s)",
                       s->config.shard,
                       s->n_corrupt);
         s->result.has_corrupt_packs = s->n_corrupt > 0;

@@ -14,9 +14,9 @@ struct building {
         uint64_t keep_index;
 };
 
-static int count_bad(void *userdata, const struct pack_row *row) {
-        *(uint64_t *) userdata += row->n_bytes > 0;
-        return 0;
+/* A range that the pack itself records as lost is not corruption. */
+static int on_bad_row(_unused_ void *userdata, const struct pack_row *row) {
+        return row->n_bytes > 0 ? -EILSEQ : 0;
 }
 
 int incoming_verify_pack(
@@ -41,7 +41,10 @@ int incoming_verify_pack(
                 return r;
 
         c.pack = p;
-        return pack_verify(&c, &(struct pack_place){ 0 }, UINT64_MAX, count_bad, n_corrupt);
+        c.is_strict = true; /* or corrupt rows would look like a lost range */
+        r = pack_verify(&c, &(struct pack_place){ 0 }, UINT64_MAX, on_bad_row, NULL);
+        *n_corrupt += r == -EILSEQ;
+        return r == -EILSEQ ? 0 : r;
 }
 
 uint64_t install_keep_index(const struct store *own) {
