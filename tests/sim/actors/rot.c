@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "tests/sim/checkers/check-offline.h"
+
 #define SHARD_DIR SIM_SERVER_DATA_DIR "/shard-1"
 
 char *sim_rot_flip(struct sim_server *s, struct random *random, const char *part) {
@@ -24,6 +26,7 @@ char *sim_rot_flip(struct sim_server *s, struct random *random, const char *part
 
         if (path && sim_disk_peek_size(s->disk, path, &size) >= 0 && size > 0) {
                 pos = random_below(random, size);
+                sim_offline_note_flip(s->verdict, path);
                 if (sim_disk_flip_bit(s->disk, path, pos, (unsigned) random_below(random, 8)) >= 0)
                         return path;
         }

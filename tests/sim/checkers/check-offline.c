@@ -3,7 +3,10 @@
 #include "tests/sim/checkers/check-offline.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
 
+#include "log/store/pack.h"
 #include "offline/verify.h"
 #include "state/observer.h"
 
@@ -12,10 +15,38 @@ struct inspection {
         const char *name;
 };
 
+/* Returns 0 if the file is not a pack. */
+static uint64_t pack_id_of(const char *path) {
+        const char *slash = path ? strrchr(path, '/') : NULL;
+
+        return slash && strstr(slash, PACK_SUFFIX) ? strtoull(slash + 1, NULL, 10) : 0;
+}
+
+void sim_offline_note_flip(struct sim_verdict *verdict, const char *path) {
+        const size_t next = verdict->n_flipped_packs % ELEMENTSOF(verdict->flipped_packs);
+        const uint64_t id = pack_id_of(path);
+
+        if (id == 0)
+                return;
+        verdict->flipped_packs[next] = id;
+        verdict->n_flipped_packs++;
+}
+
+static bool is_flipped_pack(const struct sim_verdict *verdict, const char *path) {
+        const uint64_t id = pack_id_of(path);
+
+        for (size_t i = 0; id != 0 && i < ELEMENTSOF(verdict->flipped_packs); i++)
+                if (verdict->flipped_packs[i] == id)
+                        return true;
+        return false;
+}
+
 static void on_finding(void *userdata, const struct verify_finding *f) {
         const struct inspection *i = userdata;
 
-        if (f->is_damage)
+        if (f->is_damage && is_flipped_pack(i->verdict, f->path))
+                sim_skipped(i->verdict, "damage");
+        else if (f->is_damage)
                 sim_violation(i->verdict,
                               "damage",
                               "after a crash of %s, log verify finds at byte %" PRIu64 " of %s: %s",

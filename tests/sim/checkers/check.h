@@ -33,6 +33,8 @@ struct sim_verdict {
         const char *checker;     /* NULL: nothing was violated */
         char text[512];
         struct sim_tally tallies[SIM_CHECKERS_MAX]; /* in the order of the table */
+        uint64_t flipped_packs[32]; /* the ids of the last packs in which a bit was flipped */
+        size_t n_flipped_packs;
 };
 
 /* Notes it, if it is the first. */
