@@ -83,7 +83,8 @@ void missing_shards_find(const struct state *state,
         MAP_FOREACH(&state->cluster.shards, i) {
                 const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
 
-                if (cluster_shard_is_made(s) && !has_shard(userdata, s->number))
+                if (cluster_shard_is_made(s) && !has_shard(userdata, s->number) &&
+                    !placement_is_vacant(state, s->number))
                         ret->numbers[ret->n++] = s->number;
         }
 }

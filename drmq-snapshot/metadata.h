@@ -33,7 +33,7 @@ void metadata_set_checkpoint(struct metadata *m, const uint8_t *file, size_t n_b
 /* Applies the entries. Returns the state, which @m owns, or NULL if it is unknown. */
 const struct state *metadata_finish(struct metadata *m);
 
-/* The shards that a cluster had and that its archives lack. */
+/* The shards that a cluster had and that its archives lack, except for vacant ones. */
 struct missing_shards {
         bool is_known;
         uint64_t numbers[SHARD_NUMBER_MAX + 1];

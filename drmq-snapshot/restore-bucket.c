@@ -301,6 +301,7 @@ static int finish(struct restore *d, struct node_identity *id) {
                                        .n_shards = d->n_shards,
                                        .origin = origin,
                                        .origin_bytes = strlen(origin),
+                                       .metadata = d->metadata,
                                },
                                &d->n_anew,
                                &d->transactions);

@@ -368,7 +368,7 @@ int restore_publish(struct io *io,
         if (r >= 0)
                 r = datadir_make_node(io, dir, node->identity, shards, n_shards);
         if (r >= 0)
-                r = offline_transactions_end(io, dir, warn, ret_transactions);
+                r = offline_transactions_end(io, dir, node->metadata, warn, ret_transactions);
         if (r >= 0)
                 r = staging_publish(staging);
         if (r == -ENOTEMPTY || r == -EEXIST)
@@ -393,12 +393,18 @@ static int finish(struct restore *d, const struct manifest *m, struct node_ident
         r = manifest_format(m, &origin);
         if (r < 0)
                 return log_error_errno(r, "Cannot finish %s: %s", d->partial, storage_strerror(r));
-        return restore_publish(
-                d->io,
-                d->staging,
-                &(const struct restored_node){ ret, shards, d->n_shards, origin.data, origin.size },
-                &d->n_anew,
-                &d->transactions);
+        return restore_publish(d->io,
+                               d->staging,
+                               &(const struct restored_node){
+                                       .identity = ret,
+                                       .shards = shards,
+                                       .n_shards = d->n_shards,
+                                       .origin = origin.data,
+                                       .origin_bytes = origin.size,
+                                       .metadata = metadata_finish(&d->metadata),
+                               },
+                               &d->n_anew,
+                               &d->transactions);
 }
 
 static int show(const struct restore *d,

@@ -18,6 +18,7 @@ struct restored_node {
         size_t n_shards;
         const void *origin; /* the contents of the file "origin" */
         size_t origin_bytes;
+        const struct state *metadata; /* as it was saved; NULL if it is unknown */
 };
 
 /* Turns the staging directory into a single-node cluster, ends its open transactions, and moves it into place.

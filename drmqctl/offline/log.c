@@ -108,7 +108,7 @@ static void warn(const char *text) {
 
 int log_end_transactions(struct io *io, const char *path) {
         struct transaction_sums sums;
-        const int r = offline_transactions_end(io, path, warn, &sums);
+        const int r = offline_transactions_end(io, path, /* saved= */ NULL, warn, &sums);
 
         if (r == -EREMOTE)
                 log_warning(

@@ -18,6 +18,7 @@
 
 struct ending {
         const struct state *metadata;
+        const struct state *saved; /* may be NULL */
         const uint64_t *numbers;
         struct state *const *states;
         size_t n;
@@ -49,6 +50,9 @@ _printf_(2, 3) static void report(const struct ending *e, const char *format, ..
 /* ---- Finding splits ---- */
 
 static void report_split(struct ending *e, const char *id, uint64_t shard, const char *why) {
+        /* What the transaction wrote there has been deleted, or has moved to another shard. */
+        if (e->saved && !state_of(e, shard) && placement_is_vacant(e->saved, shard))
+                return;
         if (e->sums.n_split++ < WARNINGS_MAX)
                 report(e,
                        "A transaction of %s%s%s may be only partly present: shard %" PRIu64 " %s",
@@ -272,6 +276,7 @@ static bool has_other_nodes(const struct state *metadata, uint64_t self) {
 
 int offline_transactions_end(struct io *io,
                              const char *path,
+                             const struct state *saved,
                              void (*warn)(const char *text),
                              struct transaction_sums *ret) {
         _cleanup_(mem_freep) struct datadir_info *info = new0(struct datadir_info, 1);
@@ -286,6 +291,7 @@ int offline_transactions_end(struct io *io,
         r = recover_load_state(io, path, 0, states);
         if (r >= 0 && transaction_ids_are_used(states[0])) {
                 e.metadata = states[0];
+                e.saved = saved;
                 e.numbers = info->shards + 1;
                 e.n = info->n_shards - 1;
                 if (has_other_nodes(states[0], info->identity.node_id))

@@ -25,10 +25,12 @@ struct transaction_sums {
         uint64_t n_split;   /* findings of transactions that may be incomplete */
 };
 
-/* Changes a node's directory, whose lock the caller holds.
+/* Changes a node's directory, whose lock the caller holds. @saved is the state of shard 0 in the backup that the
+ * directory comes from, or NULL. A shard that is vacant there may be missing.
  * Return: 0; -EREMOTE it has transactions and other nodes, and nothing was changed; -EBADMSG, -EIO, …. */
 int offline_transactions_end(struct io *io,
                              const char *path,
+                             const struct state *saved,
                              void (*warn)(const char *text),
                              struct transaction_sums *ret);
 

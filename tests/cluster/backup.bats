@@ -158,6 +158,43 @@ transact() { # NAME
         expect 7
 }
 
+@test "backups are complete without the shards that a deleted topic with few replicas has left behind" {
+        cluster_start 3 --set log.segment_size=1M
+        drmq-send kept a
+        for replicas in 1 2; do
+                drmqctl topics create scratch --partitions 3 --replicas "$replicas"
+                printf '{"partition":%d,"value":"x"}\n' 0 1 2 | drmq-send scratch --json --atomic
+                drmqctl topics delete scratch --yes
+        done
+        drmq-snapshot create --cluster --to all.tar
+        drmqctl node ok-to-stop 3 --wait
+        cluster_kill 3
+
+        drmq-snapshot rotate --cluster backups
+        count_shards() { drmq-snapshot inspect "$1" --json | jq '.shards | length'; }
+        [ "$(count_shards backups/*)" -lt "$(count_shards all.tar)" ]
+        drmq-snapshot drill --cluster backups --json | jq -e '.is_complete and .missing_shards == []'
+        drmq-snapshot restore backups --data-dir data
+        # Each node lacks some shards, and at least one has a replica that has lost its quorum.
+        for n in 1 2; do
+                on "$n" run_timeout drmq-snapshot create --to "$n.tar"
+                expect 7
+                drmq-snapshot restore "$n.tar" --data-dir "data-$n"
+                [ "$(drmq-recv kept -e --dir "data-$n")" = a ]
+        done
+        cluster_teardown
+
+        # The restored cluster uses those shards again.
+        drmqd --data-dir data --port 0 --listen "unix:$cluster/socket" 2>log 3>&- &
+        pids=($!)
+        DRMQ_BROKERS=unix:$cluster/socket
+        wait_until drmqctl status
+        [ "$(drmq-recv kept -e)" = a ]
+        drmqctl topics create scratch --partitions 3 --replicas 1
+        printf '{"partition":%d,"value":"y"}\n' 0 1 2 | drmq-send scratch --json --atomic
+        [ "$(drmq-recv scratch -e | xargs)" = 'y y y' ]
+}
+
 @test "below feature level 11, create fails, and the commands of the timers cover the node's shards" {
         cluster_start 3 --set log.segment_size=1M --set cluster.feature_level=10
         drmqctl topics create single --replicas 1

@@ -36,6 +36,7 @@ setup() {
 }
 teardown() {
         for name in "${nodes[@]}"; do stop_drmqd "$name" KILL; done
+        [ -z "${cluster-}" ] || cluster_teardown
 }
 
 @test "a purge after a split erases shared objects, and a backup from before finds what replaced them" {
@@ -122,4 +123,34 @@ teardown() {
         wait_until status_is '[.topics[] | select(.topic == "moves" or .topic == "stays") | .local_bytes] == [0, 0]'
         holds moves 1 2000
         holds stays 1 2000
+}
+
+@test "a backup without an emptied parent keeps the cold data of its child" {
+        use_prefix emptied
+        cluster_setup
+        cluster_start 3 "${cold[@]}"
+        drmqctl topics create moves --local-retention 1d
+        drmqctl topics create goes
+        drmqctl topics alter moves goes --replicas 1 --yes --wait
+        send_lines moves 1 1000
+        flush
+        old=$(cluster_id)
+        parent=$(drmqctl topics describe goes --json | jq '.partitions[0].shard')
+        drmqctl topics alter moves --replicas 3 --wait
+        drmqctl topics delete goes --yes
+        flush
+        drmqctl balance pause
+        cluster_kill "$(drmqctl shards --json | jq "select(.shard == $parent and .role == \"leader\").node")"
+        drmq-snapshot create --cluster --to backup.tar --bucket "$url"
+        drmq-snapshot inspect backup.tar --json | jq -e "all(.shards[]; .shard != $parent)"
+        for n in $(cluster_live); do cluster_kill "$n"; done
+
+        restore second backup.tar --bucket "$url"
+        expect 0
+        start_node second --set cold.delete_after=1s
+        drmqctl cold takeover "$old" --yes
+        flush
+        sleep 2 # until an orphan would be due
+        flush
+        holds moves 1 1000
 }

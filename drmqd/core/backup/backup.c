@@ -33,6 +33,7 @@ struct backup_shard {
         struct backup_node *source; /* of the best replica so far */
         int score;
         bool is_needed;
+        bool is_vacant; /* since the attempt began; it is then needed only if it has a leader */
         bool has_leader;
         bool is_paused; /* I1 holds for it */
 };
@@ -97,8 +98,11 @@ static void note_report(struct backup_node *m, const Drmq__Proto__BackupStepResp
         m->is_leader = !m->is_ending && report->n_led_shard > 0;
         for (size_t i = 0; i < report->n_led_shard; i++)
                 if (report->led_shard[i] <= SHARD_NUMBER_MAX) {
-                        shards[report->led_shard[i]].has_leader = true;
-                        shards[report->led_shard[i]].is_paused |= !m->is_ending;
+                        struct backup_shard *s = shards + report->led_shard[i];
+
+                        s->has_leader = true;
+                        s->is_needed |= s->is_vacant;
+                        s->is_paused |= !m->is_ending;
                         offer(m, report->led_shard[i], /* is_intact= */ false);
                 }
         for (size_t i = 0; i < report->n_intact_shard; i++)
@@ -111,14 +115,20 @@ static void note_report(struct backup_node *m, const Drmq__Proto__BackupStepResp
 
 /* Returns false if shard 0 knows a shard that was not needed before. */
 static bool need_made_shards(struct backup *x) {
+        const struct state *metadata = broker_metadata_state(x->broker);
         bool is_same = true;
 
-        MAP_FOREACH(&broker_metadata_state(x->broker)->cluster.shards, i) {
-                const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);
+        MAP_FOREACH(&metadata->cluster.shards, i) {
+                const struct cluster_shard *c = CONTAINER_OF(i, struct cluster_shard, by_number);
+                struct backup_shard *s = x->shards + c->number;
 
-                if (cluster_shard_is_made(s)) {
-                        is_same &= x->shards[s->number].is_needed;
-                        x->shards[s->number].is_needed = true;
+                if (!cluster_shard_is_made(c))
+                        continue;
+                s->is_vacant = (x->phase == PAUSING || s->is_vacant) &&
+                               placement_is_vacant(metadata, c->number);
+                if (!s->is_vacant) {
+                        is_same &= s->is_needed;
+                        s->is_needed = true;
                 }
         }
         return is_same;
@@ -258,7 +268,7 @@ static void assign_parts(struct backup *x) {
         for (uint64_t i = 0; i <= SHARD_NUMBER_MAX; i++) {
                 struct backup_shard *s = x->shards + i;
 
-                if (s->source && (s->is_needed || cluster_shard(c, i)))
+                if (s->source && (s->is_needed || (cluster_shard(c, i) && !s->is_vacant)))
                         s->source->has_part = true;
                 else
                         s->source = NULL;
@@ -330,7 +340,7 @@ static bool advance(struct backup *x) {
         while (x->phase != PAUSING && x->error == DRMQ_ERROR_NONE && !is_waiting(x))
                 if (x->phase == FINISHING) {
                         if (!need_made_shards(x)) /* I4 */
-                                fail(x, DRMQ_ERROR_BUSY, "A shard was added during the backup");
+                                fail(x, DRMQ_ERROR_BUSY, "A shard came into use during the backup");
                         return true;
                 } else if (x->phase == TAKING_LAST) {
                         s->pause_usec = MIN(2 * age_usec, BACKUP_PAUSE_USEC_MAX);

@@ -20,7 +20,8 @@
  *  I2  An attempt succeeds only if those leaders have kept their terms and their pauses until all logs were taken.
  *      The coordinator's clock plays no part in that.
  *  I3  A pause lapses by itself, so the loss of the coordinator or its client cannot prolong it.
- *  I4  Every shard that shard 0's part knows as made is in a part.
+ *  I4  Every shard that shard 0's part knows as made is in a part. The exception is a shard without a reachable leader
+ *      that is vacant (state/cluster/placement.h) at both ends of the attempt.
  *  I5  No log is taken until all leaders hold, and none resumes until all logs are taken. So if the backup has a write,
  *      it has every write that was acknowledged or readable before that one was sent. A hold that lapses ends its pause,
  *      so I2 and I3 apply to it.

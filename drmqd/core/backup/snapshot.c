@@ -219,6 +219,7 @@ struct linked_segment {
 struct linked_shard {
         uint64_t number;
         bool is_being_made; /* it was when it was closed, as far as is known here */
+        bool is_vacant;     /* likewise, and it had no leader to catch up with */
         char *dir;
         uint64_t term;
         struct linked_segment *segments; /* ascending */
@@ -783,9 +784,12 @@ static bool making_lacks_child(const struct snapshot_making *m) {
 /* Whether one that had nothing has begun since. What is known of that is up to date in the end: the shard that says
  * it is the last. */
 static bool making_is_overtaken(const struct snapshot_making *m) {
+        const struct broker *b = m->snapshots->broker;
+
         for (size_t i = m->n_left; i < m->n_shards; i++)
-                if (m->shards[i].is_being_made &&
-                    !is_being_made(m->snapshots->broker, m->shards[i].number))
+                if ((m->shards[i].is_being_made && !is_being_made(b, m->shards[i].number)) ||
+                    (m->shards[i].is_vacant &&
+                     !placement_is_vacant(broker_metadata_state(b), m->shards[i].number)))
                         return true;
         return false;
 }
@@ -830,7 +834,8 @@ static void making_go_on(struct snapshot_making *m) {
         struct broker *b = m->snapshots->broker;
 
         while (m->n_left > 0) {
-                struct shard *shard = broker_find_shard(b, m->shards[m->n_left - 1].number);
+                struct linked_shard *linked = m->shards + m->n_left - 1;
+                struct shard *shard = broker_find_shard(b, linked->number);
                 int r;
 
                 if (!shard) {
@@ -838,8 +843,10 @@ static void making_go_on(struct snapshot_making *m) {
                         return;
                 }
                 /* It has nothing yet, and where a founder is away nobody leads it. */
-                m->shards[m->n_left - 1].is_being_made = is_being_made(b, shard->number);
-                if (!m->has_all && !m->is_held && !m->shards[m->n_left - 1].is_being_made) {
+                linked->is_being_made = is_being_made(b, shard->number);
+                linked->is_vacant = !m->is_part && shard->raft && raft_leader(shard->raft) == 0 &&
+                                    placement_is_vacant(broker_metadata_state(b), shard->number);
+                if (!m->has_all && !m->is_held && !linked->is_being_made && !linked->is_vacant) {
                         m->is_reading = true;
                         shard_read_barrier(shard, &m->read, on_read);
                         return;

@@ -240,7 +240,6 @@ void handle_shards(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__ShardsRequest *q = NULL;
         _cleanup_(problem_list_done) struct problem_list problems = {};
         _cleanup_(mem_freep) uint64_t *hears = new (uint64_t, peers_n(b->peers) + 1);
-        struct shortfall_search search = { .metadata = broker_metadata_state(b) };
         int k;
 
         if (!request_unpack(r, &drmq__proto__shards_request__descriptor, (void **) &q))
@@ -250,8 +249,8 @@ void handle_shards(struct request *r) {
                 Drmq__Proto__ShardView *m = &views[answer.n_shard].m;
 
                 k = fill_view(b, n, views + answer.n_shard);
-                m->is_spare = m->is_on_demand && m->n_replicas < STOP_REPLICAS_MIN &&
-                              !shortfall_is_used(&search, n);
+                m->is_spare = m->n_replicas < STOP_REPLICAS_MIN &&
+                              placement_is_vacant(broker_metadata_state(b), n);
                 pointers[answer.n_shard++] = m;
         }
         if (k >= 0)

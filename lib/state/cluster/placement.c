@@ -28,6 +28,17 @@ const char *node_roles_name(unsigned only_role) {
         return only_role == NODE_ROLE_DATA ? "data" : "metadata,data";
 }
 
+bool placement_is_vacant(const struct state *metadata, uint64_t shard) {
+        const struct cluster_shard *s = cluster_shard(&metadata->cluster, shard);
+
+        if (!s || shard_class_is_default(s->class) || metadata->n_shard_partitions[shard] > 0)
+                return false;
+        for (unsigned i = 0; i < TRANSACTION_SLOTS; i++)
+                if (metadata->transactions.homes[i] == shard)
+                        return false;
+        return !split_of_shard(&metadata->cluster, shard);
+}
+
 static void put_labels(struct byte_writer *w, uint64_t node_id, const struct node_labels *l) {
         byte_writer_uleb(w, node_id);
         byte_writer_string(w, l->rack);

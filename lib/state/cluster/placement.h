@@ -49,6 +49,10 @@ static inline bool shard_class_equal(struct shard_class a, struct shard_class b)
         return a.n_replicas == b.n_replicas && a.is_rack_aware == b.is_rack_aware;
 }
 
+/* Whether this is an on-demand shard on which nothing depends, because all its partitions were moved or deleted, or it
+ * never got one. A restore that lacks such a shard loses nothing. */
+bool placement_is_vacant(const struct state *metadata, uint64_t shard);
+
 /* The node or shard must exist when the operation is applied. */
 void placement_write_labels(struct byte_writer *w, uint64_t node_id, const struct node_labels *l);
 void placement_write_class(struct byte_writer *w, uint64_t shard, struct shard_class k);

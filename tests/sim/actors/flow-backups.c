@@ -87,7 +87,7 @@ static int restore(const struct flow_backups *b, const char *address) {
         if (r >= 0)
                 r = datadir_make_node(io, DIRECTORY, &id, shards, n);
         if (r >= 0)
-                r = offline_transactions_end(io, DIRECTORY, ignore_warning, &sums);
+                r = offline_transactions_end(io, DIRECTORY, NULL, ignore_warning, &sums);
         return r < 0 ? r : n_anew > 0 ? -ENODATA : io_sync_dir(io, "/");
 }
 

@@ -194,3 +194,48 @@ TEST(a_node_that_hangs_is_left_out) {
         cluster_fixture_run(&t.f, SECONDS(8));
         end(&t, 1);
 }
+
+static void change_topics(struct trial *t, uint16_t type, const void *message) {
+        _cleanup_(broker_reply_freep) struct broker_reply *r = NULL;
+        struct broker_client c;
+
+        connect_to(t, cluster_fixture_leader(&t->f, SHARD_METADATA), &c);
+        r = broker_client_wait(&c, broker_client_send(&c, type, message, NULL, 0, NULL, 0));
+        ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
+        broker_client_end(&c);
+}
+
+TEST(a_vacant_shard_is_left_out_unless_it_gets_a_partition_meanwhile) {
+        Drmq__Proto__NewTopic topic = DRMQ__PROTO__NEW_TOPIC__INIT, *topics = &topic;
+        Drmq__Proto__TopicCreateRequest create = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
+        Drmq__Proto__TopicDeleteRequest drop = DRMQ__PROTO__TOPIC_DELETE_REQUEST__INIT;
+        struct trial t;
+
+        begin(&t);
+        if (t.leader != cluster_fixture_leader(&t.f, SHARD_METADATA)) {
+                struct broker *b = cluster_fixture_leader(&t.f, SHARD_METADATA)->broker;
+
+                ASSERT_OK(shard_transfer(broker_metadata(b), t.leader->number));
+                broker_settle(b);
+                cluster_fixture_run(&t.f, 100 * USEC_PER_MSEC);
+        }
+        topic.name = (char *) "single";
+        topic.node_id = &(uint64_t){ t.third->number };
+        topic.n_node_id = topic.partitions = 1;
+        create.topic = &topics;
+        drop.name = &topic.name;
+        create.n_topic = drop.n_name = 1;
+        change_topics(&t, FRAME_TOPIC_CREATE, &create);
+        change_topics(&t, FRAME_TOPIC_DELETE, &drop);
+
+        sim_server_pause(t.third, SECONDS(5));
+        ask(&t);
+        ASSERT_EQ(result(&t), DRMQ_ERROR_NONE);
+        ask(&t);
+        cluster_fixture_run(&t.f, 50 * USEC_PER_MSEC);
+        change_topics(&t, FRAME_TOPIC_CREATE, &create);
+        ASSERT_FALSE(placement_is_vacant(broker_metadata_state(t.leader->broker), SHARD_FIRST + 1));
+        ASSERT_EQ(result(&t), DRMQ_ERROR_BUSY);
+        cluster_fixture_run(&t.f, SECONDS(8));
+        end(&t, 1);
+}
