@@ -139,7 +139,6 @@ teardown() {
         drmqctl topics alter moves --replicas 3 --wait
         drmqctl topics delete goes --yes
         flush
-        drmqctl balance pause
         cluster_kill "$(drmqctl shards --json | jq "select(.shard == $parent and .role == \"leader\").node")"
         drmq-snapshot create --cluster --to backup.tar --bucket "$url"
         drmq-snapshot inspect backup.tar --json | jq -e "all(.shards[]; .shard != $parent)"
