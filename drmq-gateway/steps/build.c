@@ -36,18 +36,24 @@ int step_from_batch(struct step_check *k, const json_t *batch, char **ret_text) 
         return finish(k, json_pack("{sO}", "batch", batch), ret_text);
 }
 
-/* A step sends each id to a queue only once, so this removes the jobs that a later one replaces. */
+/* A step sends each id to a queue only once, so this keeps only the last job that replaces it. The earlier jobs with that id
+ * would be replaced, and the later ones are duplicates. */
 static int drop_replaced(json_t *jobs) {
-        json_auto_t *later = json_object();
+        json_auto_t *last = json_object();
+        json_t *job;
+        size_t i;
 
-        for (size_t i = json_array_size(jobs); i-- > 0;) {
-                const json_t *job = json_array_get(jobs, i);
-                const char *id = text_of(job, "dedup_id");
-
-                if (id && json_object_get(later, id))
-                        (void) json_array_remove(jobs, i);
-                else if (step_job_replaces(job) && json_object_set_new(later, id, json_true()) < 0)
+        json_array_foreach(jobs, i, job) {
+                if (step_job_replaces(job) &&
+                    json_object_set(last, text_of(job, "dedup_id"), job) < 0)
                         return -ENOMEM;
+        }
+        while (i-- > 0) {
+                const char *id = text_of(json_array_get(jobs, i), "dedup_id");
+                const json_t *kept = id ? json_object_get(last, id) : NULL;
+
+                if (kept && kept != json_array_get(jobs, i))
+                        (void) json_array_remove(jobs, i);
         }
         return 0;
 }

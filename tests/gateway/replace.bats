@@ -264,6 +264,20 @@ has_no_steps() { drmqctl groups list --all --json | jq -es "map(select(.topic ==
         runs chained
 }
 
+@test "of the follow-ups with one id, only the last that replaces is stored, whatever their keys and shards" {
+        drmqctl topics create "$topic-next" --partitions 64 --cleanup acked
+        drmqctl topics describe "$topic-next" --json | jq -e '[.partitions[].shard] | unique | length == 2'
+        put parent
+        receives parent
+        jobs=$(jq -nc --arg topic "$topic-next" '[range(20) as $i | ("before", "replaced", "between", "kept", "after") |
+                {$topic, dedup_id: "id\($i)", key: "\(.)\($i)", value: ., replace: (. == "replaced" or . == "kept")}] +
+                [{$topic, dedup_id: "other", value: "other"}, {$topic, value: "plain"}]')
+        settle ack "\"follow_ups\":[{\"jobs\":$jobs}]"
+        replies 200
+        wait_until has_no_steps
+        diff <(echo 20 kept 1 other 1 plain) <(drmq-recv "$topic-next" -g g -e | sort | uniq -c | xargs)
+}
+
 @test "a next run that has to wait gives way to a later job in another partition" {
         drmqctl topics alter "$topic" --partitions 2 --yes
         put first
