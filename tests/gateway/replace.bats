@@ -181,6 +181,19 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         drmqctl jobs show "$topic" 0 --group g --json | jq -e '.state == "dead"'
 }
 
+@test "an ordinary send and one of another kind that reach two shards at once leave one job" {
+        for kind in replace until-finished; do
+                drmqctl topics create "$topic-$kind" --partitions 2 --cleanup acked
+                drmqctl topics describe "$topic-$kind" --json | jq -e '[.partitions[].shard] | unique | length == 2'
+                for i in {1..100}; do
+                        drmq-send "$topic-$kind" --id "i$i" --partition $((i % 2)) "$i" 3>&- &
+                        drmq-send "$topic-$kind" --id "i$i" --partition $((1 - i % 2)) "--$kind" "$i"
+                        wait $!
+                done
+                drmq-recv "$topic-$kind" -g g -e | sort -n | diff - <(seq 100)
+        done
+}
+
 @test "a queue deletes replaced jobs, with and without a group" {
         is_small() { [ "$(drmqctl topics describe "$topic" --json | jq .live_messages)" = 101 ]; }
         drmq-send "$topic" --delay 1h oldest

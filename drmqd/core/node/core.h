@@ -161,6 +161,8 @@ struct broker {
         struct list rejects;      /* ordered-reject.c */
         struct list job_calls;    /* job-call.c */
         struct list id_inquiries; /* id-guard.c */
+        /* I4 of id-guard.h: until when a topic is contested. Topics whose ids have the same remainder share an element. */
+        usec_t id_contested_usec[251];
         struct result_index *result_index;
         usec_t result_dropped_usec; /* result-store.c; 0: never */
         usec_t task_replaced_usec;  /* produce-replace.c; likewise */

@@ -610,6 +610,7 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
                 .is_ordinary = !ks->until_finished,
                 .replaces = ks->replaces,
                 .yields = ks->of_step && q->step->parent_end > 0,
+                .stores = !ks->has_duplicate,
         };
         size_t n;
 

@@ -14,6 +14,8 @@
 #include "state/groups/jobs/replacements.h"
 
 #define INQUIRY_TIMEOUT_USEC (3 * USEC_PER_SEC)
+/* Longer than a send takes from the id's home to its own shard, including the client's retries by default. */
+#define CONTESTED_USEC USEC_PER_MINUTE
 /* An unfinished job is among the newest jobs of its id, but each retry by another group adds a record after it. */
 #define JOBS_EXAMINED 16u
 #define RECORDS_EXAMINED 4096u
@@ -25,6 +27,7 @@ struct scope {
         const struct topic *topic;
         const struct topic_partition **partitions; /* those with records on this shard */
         size_t n_partitions;
+        bool defers; /* I4 */
 };
 
 static void scope_done(struct scope *x) {
@@ -167,7 +170,7 @@ struct inquiry {
         void (*handler)(struct request *r);
         uint64_t shard, topic_id, term, split_id;
         uint32_t n_partitions;
-        bool is_ordinary, is_void, leaves_marks;
+        bool is_ordinary, is_void, leaves_marks, defers;
         enum drmq_error error; /* of a question, which went to failed_shard */
         uint64_t failed_shard;
         struct job_id_row *rows; /* sorted; their results follow in the same allocation */
@@ -237,6 +240,7 @@ static void on_response(struct node_call *c, struct node_response *response) {
         if (response->error != DRMQ_ERROR_NONE) {
                 q->error = response->error;
                 q->failed_shard = c->shard;
+                q->is_void |= q->defers && response->error == DRMQ_ERROR_BUSY;
         }
         for (size_t i = 0; i < response->table.size / sizeof(*held); i++) {
                 struct job_id_row *row = inquiry_find(q, held + i);
@@ -262,6 +266,7 @@ static void ask_shard(struct inquiry *q, const struct scope *x, uint64_t shard, 
         m.from_shard = q->shard;
         m.group = (char *) (x->guard->group ?: "");
         m.is_ordinary = q->is_ordinary;
+        m.defers = q->defers;
         m.replaces = x->guard->replaces;
         *question = (struct question){ .call.on_done = on_response, .inquiry = q };
         q->n_pending++;
@@ -314,6 +319,7 @@ static int inquire(struct request *r,
                 .split_id = s->state->moved.split_id,
                 .n_partitions = x->topic->n_partitions,
                 .is_ordinary = x->guard->is_ordinary,
+                .defers = x->defers,
                 .leaves_marks = r->id_inquiry != NULL,
                 .rows = TAKE_PTR(rows),
                 .n_pending = 1,
@@ -363,6 +369,9 @@ take_results(struct request *r, const struct scope *x, struct id_claim *claims, 
                                              q->failed_shard,
                                              drmq_error_text(q->error));
                         return false;
+                } else if (q->is_void && x->guard->stores) { /* I4 */
+                        fail_contended(r);
+                        return false;
                 }
         }
         return true;
@@ -380,6 +389,18 @@ static bool needs_marks(const struct request *r, const struct id_claim *claims, 
         return moves && !CONTAINER_OF(r->id_inquiry, struct inquiry, part)->leaves_marks;
 }
 
+static usec_t *contested_until(struct broker *b, uint64_t topic_id) {
+        return b->id_contested_usec + topic_id % ELEMENTSOF(b->id_contested_usec);
+}
+
+/* I4 */
+static bool must_defer(struct request *r, const struct id_guard *guard) {
+        if (r->id_inquiry)
+                return CONTAINER_OF(r->id_inquiry, struct inquiry, part)->defers;
+        return guard->is_ordinary && guard->stores &&
+               io_now(r->broker->io) < *contested_until(r->broker, guard->topic_id);
+}
+
 bool id_guard_check(struct request *r,
                     const struct id_guard *guard,
                     struct id_claim *claims,
@@ -391,7 +412,9 @@ bool id_guard_check(struct request *r,
 
         if (!scope_init(&x, r, guard))
                 return false;
+        x.defers = must_defer(r, guard);
         for (size_t i = 0; i < n; i++) {
+                claims[i].asks_others |= x.defers;
                 if (claims[i].key.hash != 0 && !find_holder(&x, claims + i)) {
                         fail_contended(r);
                         return false;
@@ -401,7 +424,7 @@ bool id_guard_check(struct request *r,
         }
         if (!needs_others ||
             broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_JOB_RULES ||
-            (guard->is_ordinary && !has_stored_id &&
+            (guard->is_ordinary && !has_stored_id && !x.defers &&
              !is_queue(guard->shard, x.topic->partitions[0])))
                 return true;
         if (r->id_inquiry && !take_results(r, &x, claims, n))
@@ -416,18 +439,20 @@ bool id_guard_check(struct request *r,
 
 /* ---- The questions of other shards ---- */
 
-/* I2. Returns whether the asking shard may go on with the id. */
+/* I2, I4. Returns whether the asking shard may go on with the id. */
 static bool gives_way(struct broker *b,
                       const struct shard *s,
                       const Drmq__Proto__JobIdsRequest *m,
                       const struct job_id_row *row) {
+        const bool defers = !is_exclusive(row, m->is_ordinary);
+
         LIST_FOREACH(&b->id_inquiries, q, struct inquiry, link) {
-                if (q->shard != s->number || q->topic_id != m->topic_id ||
-                    !is_exclusive(row, q->is_ordinary) || q->is_void || !inquiry_find(q, row))
+                if (q->shard != s->number || q->topic_id != m->topic_id || q->is_void ||
+                    !inquiry_find(q, row))
                         continue;
-                if (q->shard < m->from_shard)
+                if (is_exclusive(row, q->is_ordinary) && (defers || q->shard < m->from_shard))
                         return false;
-                q->is_void = true;
+                q->is_void = !defers;
         }
         return true;
 }
@@ -472,6 +497,9 @@ static void answer_ids(struct request *r, bool has_marks) {
                                    .replaces = m->replaces };
         if (!scope_init(&x, r, &guard))
                 return;
+        if (!m->is_ordinary)
+                *contested_until(r->broker, m->topic_id) =
+                        usec_add(io_now(r->broker->io), CONTESTED_USEC);
 
         for (size_t i = 0; i < r->frame.table.size / sizeof(*rows); i++) {
                 struct job_id_row row = rows[i];
@@ -487,7 +515,7 @@ static void answer_ids(struct request *r, bool has_marks) {
                         row.end_offset = le64_of(claim.offset + 1);
                         row.partition = le32_of(claim.partition);
                         byte_writer_bytes(&held, &row, sizeof(row));
-                } else if (is_exclusive(&row, m->is_ordinary) &&
+                } else if ((m->defers || is_exclusive(&row, m->is_ordinary)) &&
                            (!is_known || !gives_way(r->broker, s, m, &row))) {
                         fail_contended(r);
                         return;

@@ -10,6 +10,9 @@
  *  I2  If two shards inquire about an id at once, only the one with the lower number can go on. It responds to the
  *      other with BUSY, and its own question voids the other's inquiry.
  *  I3  An inquiry is also void after a change of leader, a split or added partitions.
+ *  I4  An ordinary id usually makes no inquiry where its job is stored, and I2 does not apply to it. After another kind of
+ *      inquiry has reached a node, the topic is *contested* there for a while. An ordinary id then inquires too, and
+ *      *defers* to a job that another shard is about to store. A question that arrives later voids its inquiry.
  */
 
 #include "drmqd/core/conn/request.h"
@@ -42,6 +45,7 @@ struct id_guard {
         bool is_ordinary;
         bool replaces; /* the jobs that other senders have sent to replace count too */
         bool yields;   /* they also count while they are in flight (I1) */
+        bool stores;   /* I4: the request has no duplicate so far */
 };
 
 /* Sets the results of the claims. Returns false if the request has failed, or was deferred to @handler. */
