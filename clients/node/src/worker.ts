@@ -537,11 +537,12 @@ export class Worker {
     this.runner.dispatch();
   }
 
-  #settle(job: HeldJob, outcome: Outcome, isAlone = false): void {
+  #settle(job: HeldJob, outcome: Outcome, isAlone = false, isFirst = false): void {
     const { route, fields, result, followUps, log } = outcome;
     const key = `${job.source.path} ${route} ${followUps ? "follow" : result ? "result" : ""} ${isAlone ? job.id : ""} ${fields}`;
     const jobs = this.#outcomes.get(key);
-    if (jobs) jobs.push(job);
+    if (jobs && isFirst) jobs.unshift(job);
+    else if (jobs) jobs.push(job);
     else this.#outcomes.set(key, [job]);
     this.#hasOutcomes.notify();
     if (log && job.outcome !== outcome) this.options.log(`Job ${job} ${log}`);
@@ -580,7 +581,8 @@ export class Worker {
       this.#outcomes.delete(key);
       if (rest.length > 0) this.#outcomes.set(key, rest);
       const report = this.#deliver(keeper, jobs);
-      await (this.#isDistant() && this.#reportFailures === 0 && jobs.length === LEASES_MAX ? this.#startBeside(further, report) : report);
+      const mayOverlap = jobs.length === LEASES_MAX && !jobs[0].outcome.followUps; // those must stay in order
+      await (mayOverlap && this.#isDistant() && this.#reportFailures === 0 ? this.#startBeside(further, report) : report);
     }
   }
 
@@ -595,7 +597,8 @@ export class Worker {
       if (isRetriable(error) && performance.now() < this.#giveUp) {
         this.#warn(`Cannot ${route} jobs, and will try again: ${error}`);
         await backoff(this.#reportFailures++);
-        for (const job of jobs) this.#settle(job, job.outcome);
+        // These go before the jobs that have ended meanwhile, so that follow-ups keep their order.
+        for (const job of jobs.reverse()) this.#settle(job, job.outcome, false, true);
         return;
       }
       if ((result || followUps) && !isRetriable(error)) {

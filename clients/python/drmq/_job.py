@@ -284,7 +284,8 @@ class Job:
     def _success(self) -> Outcome:
         if self._chained:
             self._follow_up = "{" + ",".join(f'"{kind}":[{",".join(v)}]' for kind, v in self._chained.items()) + "}"
-        return Outcome("ack", "", bool(self._result), bool(self._chained)) if self._result or self._chained else ACK
+            return Outcome("ack", has_follow_ups=True)  # the same with a result, so that follow-ups keep their order
+        return Outcome("ack", has_results=True) if self._result else ACK
 
     def _decline(self, error: UnknownTask) -> Outcome:
         delay_ms = min(1000 << min(self.delivery, 20), DECLINE_MS_MAX)

@@ -539,8 +539,8 @@ class LeaseHolder:
     def _post(self, queue: str, outcome: Outcome, jobs: list[Job], timeout: float = RESPONSE_SECONDS) -> list[Job]:
         """Returns the jobs whose leases had ended, and marks those that are cancelled."""
         body = f'{{"leases":{encode([job._message["lease"] for job in jobs])}{outcome.fields}'
-        if outcome.has_results:
-            body += f',"results":[{",".join(job._result for job in jobs)}]'
+        if outcome.has_results or (outcome.has_follow_ups and any(job._result for job in jobs)):
+            body += f',"results":[{",".join(job._result or "null" for job in jobs)}]'
         if outcome.has_follow_ups:
             body += f',"follow_ups":[{",".join(job._follow_up for job in jobs)}]'
         path, headers = f"{self._path(queue)}/{outcome.route}", {"Drmq-Decline": "1"} if outcome.is_declined else {}
@@ -596,7 +596,8 @@ class LeaseHolder:
     def _report(self) -> None:
         further: deque[threading.Thread] = deque()
         while report := self._next_report():
-            if self._is_distant() and not self._report_failures and len(report[2]) == LEASES_MAX:
+            may_overlap = len(report[2]) == LEASES_MAX and not report[1].has_follow_ups  # those must stay in order
+            if may_overlap and self._is_distant() and not self._report_failures:
                 self._spawn_beside(further, self._deliver, *report)
             else:
                 self._deliver(*report)
@@ -630,6 +631,8 @@ class LeaseHolder:
             if again:
                 for job in jobs:
                     self._settle(job, again)
+                if again.has_follow_ups:  # these go before the jobs that have ended meanwhile
+                    self._outcomes[queue, again].rotate(len(jobs))
                 return
             self._held.difference_update(jobs)
             if self._alone not in self._held:

@@ -12,6 +12,7 @@ const { QUEUE: queue, ATTEMPTS, LEASE: lease, LIMIT: timeout, STOP: stopTimeout 
 const limits = { attempts: Number(ATTEMPTS), backoff: "1ms" };
 const queueLimits = JSON.parse(process.env.QUEUE_LIMITS ?? "{}");
 app.queue(queue, queueLimits);
+let number = 0;
 const command = (job) => ["sh", ["-c", job.headers.script], { stdio: "inherit" }];
 const run = async (job, signal) => assert.equal((await once(spawn(...command(job)), "exit", { signal }))[0], 0);
 
@@ -33,6 +34,7 @@ const handlers = {
     throw new Snooze(job.snoozes ? "1h" : 0);
   },
   chaining: (job) => ("drmq-batch" in job.headers ? job.chain(new Queue(queue), { task: job.task }) : assert.deepEqual(job.headers, {})),
+  forwarding: (job) => sleep(1).then(() => void job.chain(new Queue(`${queue}-next`), number++, { key: "k" })),
   // A worker fetches many of these ahead.
   quick() {},
   async forking() {

@@ -2,6 +2,7 @@
 """Handlers that run the shell script in a job's header, as in jobs.mjs. As a program, it is a plain worker."""
 import asyncio
 import contextlib
+import itertools
 import json
 import multiprocessing
 import os
@@ -17,6 +18,7 @@ queue = os.environ["QUEUE"]
 limits = {"attempts": int(os.environ["ATTEMPTS"]), "backoff": "1ms"}
 queue_limits = json.loads(os.environ.get("QUEUE_LIMITS", "{}"))
 app.queue(queue, **queue_limits)
+numbers = itertools.count()
 
 
 def command():
@@ -69,6 +71,10 @@ def snoozing():
         raise drmq.Snooze("1h" if job.snoozes else 0)
 
 
+def forwarding():
+    drmq.current_job().chain(drmq.Queue(f"{queue}-next"), next(numbers), key="k")
+
+
 def chaining(*_):
     if "drmq-batch" in (job := drmq.current_job()).headers:
         job.chain(app.queue(queue), {"task": job.task})
@@ -86,7 +92,7 @@ def work(name):
         stop_timeout=os.environ["STOP"], **limits)
 
 
-for function in stubborn, polite, blocking, printing, failing, forking, snoozing, chaining, quick:
+for function in stubborn, polite, blocking, printing, failing, forking, snoozing, forwarding, chaining, quick:
     app.task(name=function.__name__, queue=queue, **limits)(function)
     app.task(name=f"limited-{function.__name__}", queue=queue, timeout="2s", **limits)(function)
 

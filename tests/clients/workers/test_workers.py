@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+import urllib.request
 from pathlib import Path
 
 import drmq
@@ -551,3 +552,27 @@ def test_a_temporary_server_ends_with_its_tests(command, number, tmp_path_factor
         tests.wait(60)
     assert len(programs) >= 2
     until(lambda: have_ended(programs) and not any(directory.iterdir()))
+
+
+@case(SERIAL)
+@pytest.mark.parametrize("rejected", [(), range(2, 20, 3)])
+def test_follow_ups_keep_their_order_with_some_results_and_with_repeated_acknowledgements(w, serve, rejected):
+    def relay(request, body):
+        if request.path.endswith("/ack"):
+            let_time_pass(0.02, "further jobs end during a slow acknowledgement")
+            if next(acks) in rejected:
+                return 503, b"{}"
+        headers = {name: value for name, value in request.headers.items() if name.startswith("Drmq")}
+        with urllib.request.urlopen(urllib.request.Request(w.node.url + request.path, body, headers)) as response:
+            return response.status, response.read()
+
+    def received():
+        command = ["drmq-recv", "-b", w.node.brokers, "-e", f"{w.queue.name}-next"]
+        return list(map(int, subprocess.run(command, capture_output=True).stdout.split()))
+
+    acks = itertools.count()
+    sent = w.queue.send_many([drmq.NewJob({"task": "forwarding"}, keep_result=keep) for keep in [None, "1h"] * 100])
+    w.start(ATTEMPTS="5", DRMQ_URL=f"http://{serve(relay)}")
+    assert [job.result(60) for job in sent[1::2]] == [None] * 100
+    until(lambda: len(received()) == 200)
+    assert received() == list(range(200))
