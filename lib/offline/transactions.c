@@ -50,7 +50,7 @@ _printf_(2, 3) static void report(const struct ending *e, const char *format, ..
 /* ---- Finding splits ---- */
 
 static void report_split(struct ending *e, const char *id, uint64_t shard, const char *why) {
-        /* What the transaction wrote there has been deleted, or has moved to another shard. */
+        /* The transaction's messages on that shard have been deleted or moved. */
         if (e->saved && !state_of(e, shard) && placement_is_vacant(e->saved, shard))
                 return;
         if (e->sums.n_split++ < WARNINGS_MAX)
