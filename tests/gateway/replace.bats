@@ -277,6 +277,24 @@ has_no_steps() { drmqctl groups list --all --json | jq -es "map(select(.topic ==
         runs chained
 }
 
+@test "a job's next run is kept if another user's job with its id has finished before the run" {
+        add_user anna
+        drmqctl acl allow anna write --topic "$topic"
+        for options in '--replace|--until-finished' '--until-finished|--replace'; do
+                # shellcheck disable=SC2086
+                TCP=$(cat "$(drmqd_dir)/address") as anna drmq-send "$topic" --id a ${options%|*} first
+                # shellcheck disable=SC2086
+                drmq-send "$topic" --id a --priority 1 ${options#*|} other
+                receives other
+                settle ack
+                receives first
+                chain '"next"'
+                wait_until has_no_steps
+                receives next
+                settle ack
+        done
+}
+
 @test "of the follow-ups with one id, only the last that replaces is stored, whatever their keys and shards" {
         drmqctl topics create "$topic-next" --partitions 64 --cleanup acked
         drmqctl topics describe "$topic-next" --json | jq -e '[.partitions[].shard] | unique | length == 2'

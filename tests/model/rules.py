@@ -60,6 +60,7 @@ class Job:
     earlier_positions: list[Position] = field(default_factory=list)  # one for each retry of its dead letter
     failures: int = 0
     snoozes: int = 0
+    n_sent_before_run: int = 0  # the jobs that its queue had received when its last attempt began
     successor: "Job | None" = None  # it was sent with replace while this job was unfinished
     predecessors: list["Job"] = field(default_factory=list)
     error: str | None = None
@@ -320,7 +321,7 @@ class Queue:
                 is_read = not self.is_fair or other.is_in_line and (other.position or ()) < (job.position or ())
                 is_ordered = other.priority > job.priority and is_read or is_same_line
                 require(not is_ordered or self.may_await_key(other), f"{job} was delivered before {other}")
-        job.state, job.is_in_line = "running", False
+        job.state, job.is_in_line, job.n_sent_before_run = "running", False, len(self.jobs)
         return job.attempts
 
     def record(self, job: Job, outcome: str) -> None:
@@ -328,13 +329,19 @@ class Queue:
         if job.is_recorded:
             self.runs.append(Run(job.address, job.id, job.failures + 1, outcome, job.task))
 
+    def gives_way(self, next_run: Job, job: Job) -> bool:
+        """A job's own next run gives way to one that was sent during this run, if it could replace that one."""
+        return bool(job.successor) or any(
+            other.id == job.id and (other.replace or self.have_one_sender(other, next_run))
+            and other.position and other.partition == job.partition for other in self.jobs[job.n_sent_before_run:])
+
     def acknowledge(self, job: Job, result: str | None, follow_ups: list[tuple["Queue", Job]]) -> None:
         """The result and the follow-ups are stored with the acknowledgement, and in no other way."""
         self.record(job, "done")
         job.state, job.result = "done", result if job.keep_result else None
         for target, follow_up in follow_ups:
-            if target is self and follow_up.replace and follow_up.id == job.id and job.successor:
-                continue  # the job's own next run gives way to a job that was sent during this run
+            if target is self and follow_up.replace and follow_up.id == job.id and self.gives_way(follow_up, job):
+                continue
             if target.send(follow_up) is follow_up and follow_up.key:
                 line = target, job.partition, follow_up.key
                 follow_up.follows, self.last_follow_ups[line] = self.last_follow_ups.get(line), follow_up

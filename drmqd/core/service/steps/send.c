@@ -447,8 +447,23 @@ static bool is_next_run(const struct attempt *x,
                ret_parent->partition < t->n_partitions;
 }
 
+/* Returns when the job's last attempt began in the first group to begin it, or 0 if that is unknown. */
+static uint64_t start_of_run(const struct job_ids *ids, uint64_t partition_id, uint64_t offset) {
+        const struct job_record *job = job_record_at(ids, partition_id, offset);
+        uint64_t ms = 0;
+
+        if (!job)
+                return 0;
+        job = job_record_first(ids, partition_id, job);
+        for (const struct job_run *run = job->runs; run; run = run->next)
+                if (run->started_ms > 0 && (ms == 0 || run->started_ms < ms))
+                        ms = run->started_ms;
+        return ms;
+}
+
 /* A job that was sent during the parent's run is in its partition, and therefore on the step's shard. It counts even if it
- * has finished by now, because it has then chained a next run of its own. */
+ * has finished by now, because it has then chained a next run of its own. A higher offset does not prove that it was sent
+ * so late, because another sender can use the id while the parent waits. */
 static bool has_successor(const struct attempt *x,
                           const struct topic *t,
                           const json_t *job,
@@ -458,7 +473,8 @@ static bool has_successor(const struct attempt *x,
         const struct job_key key = id_of(x, job);
         const struct job_record *newest = job_predecessor(ids, partition_id, &key, UINT64_MAX);
 
-        return newest && job_record_first(ids, partition_id, newest)->offset > parent.offset;
+        return newest && job_record_first(ids, partition_id, newest)->offset > parent.offset &&
+               newest->sent_ms >= start_of_run(ids, partition_id, parent.offset);
 }
 
 /* The id first goes to its home, the shard of partition 0, which knows the partition of any earlier message with it.
