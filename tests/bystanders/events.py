@@ -214,10 +214,13 @@ def sort(run):
         return sum(map(int, re.findall(rf"^drmq_sort_{name}\S*\s+(\d+)", metrics, re.M)))
 
     def send_more():
-        for topic, text in ("brief", "x" * 1000), ("scattered", "x" * 16000):
+        """The backlog must outweigh each shard's padding. Otherwise the cleaner sorts while it removes the padding,
+        which the metric does not count."""
+        shards = {row["shard"] for row in cluster.json("topics", "describe", "scattered")[0]["partitions"]}
+        for topic, text, count in ("brief", "x" * 1000, 500), ("scattered", "x" * 16000, 500 * len(shards)):
             cluster.run("drmq-send", "-b", cluster.running()[0].socket, topic, "--partitioner", "round-robin",
-                        "--batch", "1K", input=(text + "\n") * 500)
-        run.settle()
+                        "--batch", "1K", input=(text + "\n") * count)
+        until(lambda: cluster.json("topics", "describe", "brief")[0]["messages"] == 0, "the messages to expire")
         # The expired messages make the cleaners close the segments, which would take much longer to fill.
         cluster.ctl("clean", "--wait")
         until(lambda: not total("pending_bytes"), "the end of sorting", 1)
