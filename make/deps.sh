@@ -146,9 +146,11 @@ fi
 echo "Installing these Debian packages: ${missing[*]}" >&2
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
+# A parallel make can run this script several times at once, and apt fails if another instance has locked its lists.
+in_turn=(flock --close "$0" "${as_root[@]}")
 {
-        "${as_root[@]}" apt-get update -q &&
-                "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive "${install[@]}" -o DPkg::Lock::Timeout=600
+        "${in_turn[@]}" apt-get update -q &&
+                "${in_turn[@]}" env DEBIAN_FRONTEND=noninteractive "${install[@]}" -o DPkg::Lock::Timeout=600
 } >"$log" 2>&1 </dev/null || {
         cat "$log" >&2
         fail "They could not be installed. As root, run: ${install[*]}"

@@ -20,10 +20,10 @@ $(F)/obj/tests/sim/%.o $(F)/obj/tests/lib/%.o: fuzz_coverage := -ffunction-secti
 # FUZZ_CFLAGS=-O0 shortens the build. It does not apply to the inner loops.
 $(F)/obj/lib/base/%.o $(F)/obj/lib/log/%.o $(F)/obj/tests/sim/world/%.o: override FUZZ_CFLAGS :=
 
-$(F)/obj/gen/%.o: $(B)/gen/%.c $(B)/packages.mk
+$(F)/obj/gen/%.o: $(B)/gen/%.c $(B)/packages.mk | deps-more
 	@mkdir -p $(@D)
 	$(call say,CLANG)$(CLANG) $(our_cppflags) $(our_cflags) $(fuzz_flags) $(fuzz_coverage) $(FUZZ_CFLAGS) -MMD -MP -c -o $@ $<
-$(F)/obj/%.o: %.c $(B)/packages.mk | $(proto_header)
+$(F)/obj/%.o: %.c $(B)/packages.mk | deps-more $(proto_header)
 	@mkdir -p $(@D)
 	$(call say,CLANG)$(CLANG) $(our_cppflags) $(our_cflags) $(fuzz_flags) $(fuzz_coverage) $(FUZZ_CFLAGS) -MMD -MP -c -o $@ $<
 $(F)/libdrmq-fuzz.a: $(fuzz_obj)
@@ -48,6 +48,6 @@ $(F)/fuzz-mirror-properties $(F)/fuzz-mirror-response: $(mirror_parsers:%=$(F)/%
 .PHONY: fuzz fuzzers
 fuzzers: $(addprefix $(F)/fuzz-,$(FUZZ_TARGETS))
 # Earlier crashes become inputs, so that a second run cannot pass by chance.
-fuzz: deps-more fuzzers
+fuzz: fuzzers
 	$(quiet)for d in $(wildcard build/fuzz/found/*.crash); do cp -r $$d/. $${d%.crash} || exit; done
 	$(call run_tests,$(addprefix $(F)/fuzz-,$(FUZZ_TARGETS)) $(if $(FUZZ_RUNS),,tests/fuzz/planted.sh),FUZZ_FOLDER='$(F)' FUZZ_SECONDS='$(FUZZ_SECONDS)' FUZZ_RUNS='$(FUZZ_RUNS)')

@@ -35,3 +35,40 @@ setup() {
         ln -s /bin/false bin/apt-get
         PATH=$PWD/bin "$source_dir/make/deps.sh" --only-check build
 }
+
+@test "the fuzzers are compiled only after clang has been installed" {
+        for object in tests/fuzz/driver/plant.o gen/proto/drmq.pb-c.o; do
+                run -0 "${elsewhere[@]}" -n F="$PWD/fuzz" CLANG=clang "$PWD/fuzz/obj/$object"
+                [[ $output == *'make/deps.sh build check more'*'clang '* ]]
+        done
+}
+
+@test "two goals of a parallel make do not run apt at the same time" {
+        # Like apt, this mock fails if another instance is running. The second installation begins during its first call.
+        cat >bin/apt-get <<'END'
+#!/bin/bash
+mkdir busy || exit 100
+if mkdir first 2>/dev/null; then
+        until [ -e second.status ] || grep -q -- "-> FLOCK .*:$inode " /proc/locks; do sleep 0.05; done
+fi
+[ "$1" != install ] || printf 'installed %s\n' "$@" >>installed
+rmdir busy
+END
+        printf '#!/bin/sh\ncat installed\n' >bin/dpkg-query
+        printf '#!/bin/sh\necho 0\n' >id
+        mv id bin/id
+        chmod +x bin/{apt-get,dpkg-query,id}
+        cp "$source_dir/make/deps.sh" .
+        install_set() { PATH=$PWD/bin inode=$(stat -c %i deps.sh) timeout 60 ./deps.sh "$1"; }
+
+        install_set manual &
+        first=$!
+        wait_until test -d first
+        status=0
+        install_set java || status=$?
+        echo "$status" >second.status
+        wait "$first"
+        [ "$status" = 0 ]
+        grep -qx 'installed mandoc' installed
+        grep -qx 'installed maven' installed
+}
