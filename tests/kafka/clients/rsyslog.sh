@@ -31,8 +31,9 @@ END
 # rsyslogd does not say when it has delivered everything, so it stays until scenario.py kills the process group.
 "${rsyslogd[@]}" &
 mkfifo "$name.pause"
-until [ -s "$name.port" ]; do
+# It writes the number of its port before it listens there.
+until [ -s "$name.port" ] && { exec {input}>"/dev/tcp/127.0.0.1/$(<"$name.port")"; } 2>/dev/null; do
         kill -0 $!
         read -r -t 0.05 _ <>"$name.pause" || true
 done
-cat >"/dev/tcp/127.0.0.1/$(<"$name.port")"
+cat >&"$input"
