@@ -22,6 +22,7 @@
 #include "drmq-gateway/api/batches.h"
 #include "drmq-gateway/api/lease-token.h"
 #include "drmq-gateway/api/message.h"
+#include "drmq-gateway/api/returns.h"
 #include "drmq-gateway/server/server.h"
 #include "drmq-gateway/steps/executor.h"
 
@@ -116,28 +117,6 @@ static void put_unacknowledged(struct writer *w, const struct http_request *q, b
         }
 }
 
-static void on_released(void *userdata) {
-        drmq_operation_free(userdata);
-}
-
-/* Returns messages to the group, without counting a failure. If that fails, their leases run out. */
-static void release_receipts(drmq_client *c, const struct drmq_receipt *receipts, size_t n) {
-        drmq_operation *op;
-
-        if (n > 0 && drmq_receipts_settle(c, DRMQ_OUTCOME_RELEASE, receipts, n, 0, &op) >= 0)
-                (void) drmq_operation_set_ready_callback(op, on_released, op);
-}
-
-static void release_from(drmq_client *c, const drmq_operation *received, size_t first) {
-        struct drmq_receipt receipts[DRMQ_RECEIPTS_MAX];
-        size_t n = 0;
-
-        while (n < ELEMENTSOF(receipts) &&
-               drmq_operation_message(received, first + n, receipts + n))
-                n++;
-        release_receipts(c, receipts, n);
-}
-
 /* The leases in a response. libmicrohttpd discards a response if the client has just closed its sending side, which is
  * how a worker ends its polls. */
 struct unsent {
@@ -148,8 +127,8 @@ struct unsent {
 static void release_unless_sent(struct http_request *q) {
         _cleanup_(mem_freep) struct unsent *u = TAKE_PTR(q->userdata);
 
-        if (!q->is_sent && !q->gateway->is_stopping)
-                release_receipts(client_of(q), u->receipts, u->n);
+        if (!q->is_sent && !q->gateway->is_closed)
+                return_receipts(q->gateway, client_of(q), u->receipts, u->n);
 }
 
 /* Replaces the request's operation by the receipts of its first @n messages. */
@@ -228,28 +207,12 @@ static const char *warning_of_limits(struct http_request *q) {
                        : NULL;
 }
 
-/* A receive whose client has gone. It may be about to hold messages, which must not wait for their leases to end. */
-struct abandoned {
-        drmq_client *client; /* the operation has a reference */
-        drmq_operation *op;
-};
-
-static void on_abandoned(void *userdata) {
-        struct abandoned *a = userdata;
-
-        release_from(a->client, a->op, 0);
-        drmq_operation_free(a->op);
-        mem_free(a);
-}
-
 static int reply_empty(struct http_request *q) {
         return q->lacks_room ? http_fail_wait(q)
                              : http_reply_json(q, 200, json_pack("{s[]}", "messages"));
 }
 
 static void on_receive_interrupted(struct http_request *q, enum http_wakeup why) {
-        struct abandoned *a;
-
         /* The operation may be about to hold messages, so on_received() must still reply. */
         if (why != HTTP_CLIENT_GONE && q->gateway->is_stopping) {
                 if (q->userdata)
@@ -258,13 +221,8 @@ static void on_receive_interrupted(struct http_request *q, enum http_wakeup why)
                         (void) reply_empty(q);
                 return;
         }
-        a = why == HTTP_CLIENT_GONE && q->userdata ? new (struct abandoned, 1) : NULL;
-        if (a) {
-                a->client = client_of(q);
-                a->op = TAKE_PTR(q->userdata);
-                operation_stop_waiting(a->op);
-                (void) drmq_operation_set_ready_callback(a->op, on_abandoned, a);
-        }
+        if (why == HTTP_CLIENT_GONE && q->userdata)
+                return_abandoned(q->gateway, client_of(q), TAKE_PTR(q->userdata));
         drop_operation(q);
         (void) http_fail(q, 503, "The request was interrupted before it received messages.");
 }
@@ -383,7 +341,7 @@ static void on_received(void *userdata) {
                 n_charged = w.n;
         }
         server_uncharge(q, n_charged); /* the reply charges them again */
-        release_from(client_of(q), q->userdata, (size_t) i);
+        return_received(q->gateway, client_of(q), q->userdata, (size_t) i);
         if (i == 0 && n > 0) {
                 drop_operation(q);
                 writer_done(&w);

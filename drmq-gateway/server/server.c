@@ -208,7 +208,8 @@ static int server_run(struct server *s) {
         /* Those that become due again wait for the next event. */
         for (struct daemon *d = NULL; d != last && (d = list_pop(&s->due, struct daemon, in_due));)
                 daemon_run(d);
-        if (g->is_stopping && g->n_requests == 0 && g->n_executors == 0 && !awaits_request(s))
+        if (g->is_stopping && g->n_requests == 0 && g->n_executors == 0 && g->n_returns == 0 &&
+            !awaits_request(s))
                 return sd_event_exit(g->event, 0);
         return 0;
 }
@@ -459,6 +460,9 @@ int http_watch(struct http_request *q, usec_t timeout_usec, http_wakeup_t on_wak
         if (g->is_stopping)
                 timeout_usec = 0;
         r = sd_event_add_io(g->event, &q->hangup, q->peer->fd, EPOLLRDHUP, on_hangup, q);
+        /* If a message arrives at the same time, it must not be written to the closed connection. */
+        if (r >= 0)
+                r = sd_event_source_set_priority(q->hangup, SD_EVENT_PRIORITY_IMPORTANT);
         if (r >= 0)
                 r = sd_event_add_time(g->event,
                                       &q->timer,

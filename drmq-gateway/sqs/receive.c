@@ -14,6 +14,7 @@
 #include "base/queue-config.h"
 
 #include "drmq-gateway/api/lease-token.h"
+#include "drmq-gateway/api/returns.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/server/server.h"
 #include "drmq-gateway/sqs/attempt.h"
@@ -150,18 +151,6 @@ static void put_messages(struct receive *v,
 
 /* ---- Receiving ---- */
 
-static void on_released(void *userdata) {
-        drmq_operation_free(userdata);
-}
-
-/* The messages count no failure. If this fails, their leases run out. */
-static void release(drmq_client *c, const struct drmq_receipt *receipts, size_t n) {
-        drmq_operation *op;
-
-        if (n > 0 && drmq_receipts_settle(c, DRMQ_OUTCOME_RELEASE, receipts, n, 0, &op) >= 0)
-                (void) drmq_operation_set_ready_callback(op, on_released, op);
-}
-
 static void on_received(void *userdata) {
         struct receive *v = userdata;
         struct http_request *q = v->request;
@@ -179,7 +168,7 @@ static void on_received(void *userdata) {
         n = list_messages(v, messages, receipts);
         if (!v->is_client_gone)
                 put_messages(v, messages, receipts, n);
-        release(c, receipts + v->n_written, n - v->n_written);
+        return_receipts(q->gateway, c, receipts + v->n_written, n - v->n_written);
         v->operation = drmq_operation_free(v->operation);
 
         if (n > 0 && v->n_written == 0 && !v->is_client_gone)

@@ -210,6 +210,58 @@ END
         timeout 10 cat <&"$socket" | grep -F '"offset":1'
 }
 
+is_polling() { [ "$(drmqctl groups describe "$1" --json | jq .members)" = 1 ]; }
+is_running() { drmqctl jobs list "$1" "$2" --state running | grep -q .; }
+
+# The poll gets a job, its worker disconnects, and the gateway is told to stop, all before the gateway can react.
+check_job_returns() { # GROUP TOPIC
+        local gateway
+
+        gateway=$(<"$BATS_FILE_TMPDIR/gateway/pid")
+        wait_until is_polling "$1"
+        kill -STOP "$gateway"
+        drmq-send "$2" job
+        wait_until is_running "$1" "$2"
+        exec {socket}>&-
+        kill "$gateway"
+        stop_gateway gateway CONT
+        run ! is_running "$1" "$2"
+        drmqctl jobs list "$1" "$2" --state ready | grep .
+}
+
+@test "a stop returns the job of a worker that has just disconnected" {
+        start_gateway
+        drmqctl topics create leaving
+        send_raw 'POST /consumer-groups/left/topics/leaving/receive?wait=1min HTTP/1.0\r\nContent-Length: 20\r\n\r\n{"lease_ms":3600000}'
+        check_job_returns left leaving
+}
+
+@test "a stop returns the message of an SQS client that has just disconnected" {
+        local format='POST / HTTP/1.0\r\nX-Amz-Target: AmazonSQS.%s\r\nContent-Type: application/x-amz-json-1.0\r\nContent-Length: %d\r\n\r\n%s'
+        local create='{"QueueName":"leaving-sqs"}' receive
+
+        start_gateway
+        send_raw "$format" CreateQueue "${#create}" "$create"
+        receive=$(timeout 30 sed '1,/^\r$/d' <&"$socket" | jq -c '{QueueUrl, WaitTimeSeconds: 20, VisibilityTimeout: 3600}')
+        send_raw "$format" ReceiveMessage "${#receive}" "$receive"
+        check_job_returns sqs leaving-sqs
+}
+
+# A sanitized gateway also reports a leak here if it exits in the middle of the receive.
+@test "a stop ends the receive of a disconnected worker even if the node hangs" {
+        local stopped=0
+
+        start_gateway
+        drmqctl topics create hanging
+        send_raw 'POST /consumer-groups/hung/topics/hanging/receive?wait=1min HTTP/1.0\r\nContent-Length: 0\r\n\r\n'
+        wait_until is_polling hung
+        kill -STOP "$(cat "$(drmqd_dir)/pid")"
+        exec {socket}>&-
+        stop_gateway || stopped=$?
+        kill -CONT "$(cat "$(drmqd_dir)/pid")"
+        return "$stopped"
+}
+
 @test "a wrong command line and a port in use are reported" {
         start_gateway
         run_timeout drmq-gateway --listen "${url#http://}"
