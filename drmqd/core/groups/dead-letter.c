@@ -451,14 +451,18 @@ static struct group_settle outcome(const struct dead_letters *d, enum group_outc
         };
 }
 
-/* The state may have changed while later messages were read. The quota has been charged already. */
+/* The state may have changed while later messages were read. The quota has been charged already.
+ *
+ * A split may have fenced the source, but not a dead-letter topic that was created after the fence. The letter would
+ * then stay in the parent, and the child would bury the message again. */
 static bool letters_are_current(struct dead_letters *d) {
         if (!d->is_leading || !shard_is_writable(d->shard))
                 return false;
         for (unsigned i = 0; i < d->n_letters; i++) {
                 struct group *g = dying_group(d, d->outcomes[i]);
 
-                if (!g || redrive_is_denied(d->broker, g) ||
+                if (!g || shard_lacks(d->shard, g->partition->id) ||
+                    redrive_is_denied(d->broker, g) ||
                     find_partition(d, g->name, g->partition->id, g, /* c= */ NULL) !=
                             d->letters[i].target)
                         return false;

@@ -355,7 +355,8 @@ bool shard_is_alone(const struct shard *s);
 bool shard_knows_its_end(const struct shard *s);
 
 /* Whether a split has taken the partition from this shard, or is about to. A proposal with messages for it fails
- * with -ESTALE. */
+ * with -ESTALE. Only the partitions that get messages are checked, so a caller whose entry also settles a message of
+ * another partition must check that one itself. */
 bool shard_lacks(const struct shard *s, uint64_t partition_id);
 /* Asks for votes now, if no leader is known. */
 void shard_campaign(struct shard *s);

@@ -92,3 +92,42 @@ TEST(a_repetition_beside_its_original_is_not_told_that_the_lease_has_ended) {
         broker_client_end(&c);
         broker_fixture_done(&f);
 }
+
+/* The fence is set by hand. It lacks the results' topic, as it does if that topic is newer than the fence. */
+TEST(a_result_that_waits_while_a_split_fences_its_job_is_not_stored) {
+        struct settle_row rows[2];
+        uint64_t id, ahead, late;
+        struct broker_fixture f;
+        struct broker_client c;
+        struct shard *s;
+
+        broker_fixture_init(&f, 1);
+        broker_fixture_start(&f);
+        broker_client_connect(&c, &f);
+        id = broker_client_topic(&c, "q", 1);
+        (void) broker_client_topic(&c, "drmq-results.q", 1);
+        (void) broker_client_produce(&c, id, 3, 10);
+        rows[0] = receive(&c, id);
+        ASSERT_EQ(outcome(&c, store(&c, rows, 1)), DRMQ_ERROR_NONE);
+        rows[0] = receive(&c, id);
+        rows[1] = receive(&c, id);
+        s = broker_find_shard(f.broker, 1);
+
+        /* The second request waits for the first, because they share a job. */
+        ahead = store(&c, rows, 1);
+        late = store(&c, rows, 2);
+        while (shard_is_quiet(s))
+                broker_fixture_run(&f, 1);
+        s->fenced = &id;
+        s->n_fenced = 1;
+        ASSERT_EQ(outcome(&c, ahead), DRMQ_ERROR_NONE);
+        ASSERT_EQ(outcome(&c, late), DRMQ_ERROR_NOT_LEADER);
+        s->fenced = NULL;
+        s->n_fenced = 0;
+        ASSERT_EQ(state_partition(s->state, id + 1)->next_offset, 2);
+
+        ASSERT_EQ(outcome(&c, store(&c, rows + 1, 1)), DRMQ_ERROR_NONE);
+        ASSERT_EQ(state_partition(s->state, id + 1)->next_offset, 3);
+        broker_client_end(&c);
+        broker_fixture_done(&f);
+}

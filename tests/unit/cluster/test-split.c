@@ -784,6 +784,55 @@ TEST(a_member_that_abandons_a_fetch_and_joins_again_gets_its_messages) {
         }
 }
 
+static uint64_t count_letters(struct scene *x) {
+        const struct topic *t = state_topic(metadata(x), "dlq.workers.topic");
+        uint64_t n = 0;
+
+        ASSERT_TRUE(t);
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                const struct topic_partition *tp = t->partitions[i];
+                uint64_t first, next;
+
+                partition_bounds(leader(x, tp->shard)->broker, tp->id, &first, &next);
+                n += next - first;
+        }
+        return n;
+}
+
+/* A real fence lasts for two commits. This one is set by hand, so that the topic is always created behind it. */
+TEST(a_fenced_partition_gets_no_letter_in_a_dead_letter_topic_that_is_newer_than_the_fence) {
+        Drmq__Proto__GroupSettleRequest q = DRMQ__PROTO__GROUP_SETTLE_REQUEST__INIT;
+        struct settle_row row = { .delivery = le32_of(1), .kind = SETTLE_REJECT };
+        struct broker_client c;
+        struct shard *parent;
+        struct scene x;
+        uint64_t id;
+
+        begin(&x);
+        id = x.id + 2;
+        parent = replica(leader(&x, PARENT), PARENT);
+        connect_to(&x, PARENT, &c);
+        row.partition_id = le64_of(id);
+        row.group_id = le64_of(join(&c, id, 0));
+        broker_reply_free(broker_client_wait(&c, poll_group(&c, id, le64_get(row.group_id))));
+        broker_reply_free(broker_client_wait(
+                &c, broker_client_send(&c, FRAME_GROUP_SETTLE, &q, &row, sizeof(row), NULL, 0)));
+
+        parent->fenced = &id;
+        parent->n_fenced = 1;
+        run(&x, 1);
+        parent->fenced = NULL;
+        parent->n_fenced = 0;
+        ASSERT_EQ(count_letters(&x), 0);
+
+        begin_split(&x);
+        await_end(&x);
+        run(&x, 1);
+        ASSERT_EQ(count_letters(&x), 1);
+        broker_client_end(&c);
+        finish(&x);
+}
+
 TEST(a_split_needs_its_feature_level) {
         struct scene x;
 

@@ -365,6 +365,34 @@ TEST(a_backup_of_the_cluster_holds_back_a_step) {
         cluster_fixture_done(&f);
 }
 
+/* The fence is set by hand. It lacks the results' topic, as it does if that topic is newer than the fence. */
+TEST(a_fenced_step_stores_no_result) {
+        struct shard *s;
+        uint64_t id;
+
+        begin(1);
+        store("\"batch\":{\"jobs\":[" JOB "," JOB "]}");
+        AWAIT(count("q") == 2);
+        cluster_fixture_run(&f, USEC_PER_SEC);
+        ASSERT_EQ(count(RESULT_PREFIX STEP_PREFIX "q"), 1);
+
+        id = place_of(STEP_PREFIX "q")->id;
+        s = broker_find_shard(leader(1)->broker, 1);
+        s->fenced = &id;
+        s->n_fenced = 1;
+        succeed();
+        succeed();
+        cluster_fixture_run(&f, 5 * USEC_PER_SEC);
+        s->fenced = NULL;
+        s->n_fenced = 0;
+        ASSERT_EQ(count(RESULT_PREFIX STEP_PREFIX "q"), 1);
+        ASSERT_EQ(n_unfinished(), 1);
+
+        AWAIT(n_unfinished() == 0);
+        ASSERT_EQ(count(RESULT_PREFIX STEP_PREFIX "q"), 2);
+        cluster_fixture_done(&f);
+}
+
 /* ---- Order ---- */
 
 /* Stores a step with @n jobs that have the next numbers. Bit i of @ids gives job i an id. */

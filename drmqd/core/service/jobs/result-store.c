@@ -459,6 +459,14 @@ static bool has_rival(const struct result_store *x) {
         return false;
 }
 
+/* Whether a split has fenced one of the jobs since the request was routed. */
+static bool is_fenced(const struct result_store *x) {
+        for (const struct settle_row *row = x->rows; row < x->rows + x->n; row++)
+                if (shard_lacks(x->shard, le64_get(row->partition_id)))
+                        return true;
+        return false;
+}
+
 static void on_barrier(struct group_barrier *barrier, int error) {
         struct result_store *x = CONTAINER_OF(barrier, struct result_store, barrier);
         unsigned n_results = 0;
@@ -466,6 +474,8 @@ static void on_barrier(struct group_barrier *barrier, int error) {
         int64_t time_ms;
         int n;
 
+        if (error >= 0 && is_fenced(x))
+                error = -ESTALE;
         if (error >= 0 && has_rival(x)) {
                 coordinator_wait(x->shard->coordinator, barrier, on_barrier);
                 return;

@@ -507,6 +507,10 @@ void attempt_finish(struct attempt *x, const char *result, uint64_t keep_ms, con
         }
         if (!attempt_may_write(x))
                 return;
+        if (shard_lacks(s, x->step->key.partition_id)) {
+                attempt_fail(x, TROUBLE_WAITING, "a split is moving the partition");
+                return;
+        }
         target = result ? results_target(b, s, source, RESULT_PREFIX, /* c= */ NULL) : NULL;
         if (result && !target) {
                 attempt_fail(x,
