@@ -21,6 +21,8 @@ io_count() { awk -v name="$2:" '$1 == name { print $2 }' "/proc/$1/io"; } # PID 
 
 has_deferred() { (($(metric_sum drmq_sort_deferred_bytes) > 5000000)); }
 
+has_removed_old_packs() { (($(find "$(cluster_data 1)/shard-1" -name '*.pack' | wc -l) == $(metric_sum drmq_store_packs))); }
+
 @test "an idle node sorts its log, and one partition then costs few bytes from the disk" {
         cluster_start 1 --set log.segment_size=8M --set log.checkpoint_size=1M
         drmqctl config set log.sort no
@@ -29,7 +31,12 @@ has_deferred() { (($(metric_sum drmq_sort_deferred_bytes) > 5000000)); }
         [ "$(metric_sum drmq_store_packs)" -eq 0 ]
         drmqctl config unset log.sort
         cluster_until 60 has_sorted_all
+        cluster_until 60 has_removed_old_packs
 
+        # The fetch continues into the open segment, which is never sorted. If that was written with direct I/O, it is not in the
+        # page cache, so it is read first to keep it out of the measurement.
+        segments=("$(cluster_data 1)"/shard-1/*.log)
+        cat "${segments[-1]}" >/dev/null
         for file in "$(cluster_data 1)"/shard-1/*.pack; do
                 dd if="$file" iflag=nocache count=0 status=none
         done
