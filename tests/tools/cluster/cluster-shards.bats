@@ -9,6 +9,12 @@ load ../../lib/drmq
 load ../../lib/cluster
 topic=t$BATS_TEST_NUMBER
 
+# Three different leaders are not enough: the cluster can pass through that state on its way to the preferred leaders.
+leaders_are_balanced() {
+        [ "$(timeout 10 drmqctl balance --json | jq -c '[.state, .nodes[].leaders]')" = '["balanced",1,1,1]' ] &&
+                cluster_leaders_differ 1 2 3
+}
+
 setup_file() {
         cluster=$BATS_FILE_TMPDIR/cluster
         cluster_setup
@@ -17,7 +23,7 @@ setup_file() {
         drmqctl shards add --replicas 3
         drmqctl status # a shard that was added is there: nothing has no leader
         cluster_until 30 drmqctl shards add --replicas 3
-        cluster_until 30 cluster_leaders_differ 1 2 3
+        cluster_until 30 leaders_are_balanced
         cluster_keep_leaders 1 2 3
 }
 teardown_file() {
