@@ -24,7 +24,6 @@
 #define CUTS_STUCK 10u
 #define POSTPONE_MS 30000u
 #define TRANSACTION_USEC (2 * USEC_PER_SEC) /* before H5 applies */
-#define NO_GAP INT64_MAX
 
 /* Kafka has no jobs, and a restore is promoted only when it is complete. */
 bool hold_is_used(const struct engine *m) {

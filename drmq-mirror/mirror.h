@@ -28,6 +28,7 @@
 #include "drmq-mirror/native.h"
 
 #define MIRROR_TEXT_MAX 1000u
+#define NO_GAP INT64_MAX
 
 enum pair_state {
         PAIR_IDLE,       /* its topic is not being copied */

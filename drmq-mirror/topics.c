@@ -231,6 +231,7 @@ int topic_link(struct mirrored *t) {
                         list_init(&p->in_queue);
                         p->topic = t;
                         p->goal = -1;
+                        p->gap = NO_GAP;
                 }
                 if (p->target != t->target->partitions[i])
                         p->copied = -1;

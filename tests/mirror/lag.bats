@@ -105,6 +105,37 @@ has_run() { # VALUES QUEUE...
         b drmqctl groups describe g --json | jq -e '.lost == 0'
 }
 
+# The mirror is frozen while the source grows, so that it first sees each new partition with a message in it.
+@test "progress is still copied after the source gains a topic" {
+        seq 2 | a drmq-send "$topic"
+        catch_up
+        kill -STOP "$follower"
+        a drmq-send "$topic-log" first
+        kill -CONT "$follower"
+        wait_until is_copied "$topic-log"
+
+        a drmq-recv "$topic" -g g -n 1
+        wait_until has_deleted b 1
+        fail_over
+        has_run 2 "$topic"
+}
+
+@test "progress is still copied after a topic of the source gains a partition" {
+        seq 2 | a drmq-send "$topic"
+        a drmqctl topics create "$topic-log" --partitions 1
+        catch_up
+        kill -STOP "$follower"
+        a drmqctl topics alter "$topic-log" --partitions 2
+        a drmq-send "$topic-log" --partition 1 first
+        kill -CONT "$follower"
+        wait_until is_copied "$topic-log"
+
+        a drmq-recv "$topic" -g g -n 1
+        wait_until has_deleted b 1
+        fail_over
+        has_run 2 "$topic"
+}
+
 # Each fetch comes too late for the jobs that it asks for.
 @test "under constant lag, the progress of endless chains advances, and every chain survives" {
         a drmqctl shards add
