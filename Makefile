@@ -3,7 +3,7 @@
 # Builds the whole tree without recursion. The files in make/ test, install and package it. `make help` lists the goals.
 # Sources are found by wildcard: a new file needs no line here, a new folder of lib/ needs one in lib/layers.
 
-VERSION := 0.9.0
+VERSION := 0.10.0
 
 # ---- Paths ----
 
@@ -42,8 +42,8 @@ OBJCOPY ?= objcopy
 CLANG ?= clang
 FUZZ_SECONDS ?= 10
 # The commits that later builds stay compatible with, each below its version. Scripts read the list as one line.
-#           0.2.0   0.3.0    0.4.0    0.5.0    0.6.0    0.7.0    0.8.0
-RELEASES := f0783d1 14f2cf83 f55be4d1 d81e1626 c129406b a4424656 9354c140
+#           0.2.0   0.3.0    0.4.0    0.5.0    0.6.0    0.7.0    0.8.0    0.9.0
+RELEASES := f0783d1 14f2cf83 f55be4d1 d81e1626 c129406b a4424656 9354c140 5542c23f
 TEST_JOBS ?= $(shell nproc)
 
 our_cppflags = -D_GNU_SOURCE -DDRMQ_VERSION='"$(VERSION)"' -Ilib -I$(B)/gen -I. $(PKG_CFLAGS)

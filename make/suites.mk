@@ -199,6 +199,7 @@ release: deps-more
 	$(quiet)for r in $(RELEASES); do tests/upgrade/build-release.sh $$r build/release/$$r || exit; done
 # SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
 # without_COMMIT lists the suites for features that a release lacks, or for changes that it already has.
+without_5542c23f := job-ids setup split no-overlap
 without_9354c140 := job-ids setup split
 without_a4424656 := level-12 history-shares turns setup split
 without_c129406b := job-ids runs level-12 history-shares turns setup split libraries-outbox% libraries-workers%

@@ -24,6 +24,8 @@ static const struct release {
           "restore " },
         { "drmq-mirror", /* 0.7.0 */
           "replicas " },
+        { "drmq-mirror", /* 0.9.0 */
+          "no-hold retention without-schedules " },
         { "drmq-recv", /* 0.2.0 */
           "backoff brokers commit-interval count dir exec exit-at-end fail-if-empty format "
           "framed from group help idle json lease no-commit null parallel partition peek "
@@ -37,6 +39,8 @@ static const struct release {
           "ack-after until " },
         { "drmq-recv", /* 0.8.0 */
           "fair snooze-status " },
+        { "drmq-recv", /* 0.9.0 */
+          "check end-cancelled feed pause-if-broken " },
         { "drmq-send", /* 0.2.0 */
           "acks at atomic batch brokers compress delay delimiter file framed header help json "
           "key key-separator linger null offsets partition partitioner progress rate timeout "
@@ -53,6 +57,8 @@ static const struct release {
           "until-finished " },
         { "drmq-send", /* 0.8.0 */
           "max-wait replace " },
+        { "drmq-send", /* 0.9.0 */
+          "task " },
         { "drmq-snapshot", /* 0.2.0 */
           "brokers data-dir dir help json level name progress timeout to version " },
         { "drmq-snapshot", /* 0.3.0 */
@@ -63,6 +69,8 @@ static const struct release {
           "as own-shards status " },
         { "drmq-snapshot", /* 0.7.0 */
           "cluster replicas " },
+        { "drmq-snapshot", /* 0.9.0 */
+          "retention without-schedules " },
         { "drmqctl", /* 0.2.0 */
           "accept-loss at brokers count data-dir delay from groups help if-not-exists interval "
           "json partition partitions progress rate replicas shard timeout to version with yes " },
@@ -85,6 +93,8 @@ static const struct release {
           "all dev max-partition-bytes ttl " },
         { "drmqctl", /* 0.8.0 */
           "failed fair follow queue since task until " },
+        { "drmqctl", /* 0.9.0 */
+          "dead dedup-scope error kind no-overlap oldest overlap workers " },
         { "drmqd", /* 0.2.0 */
           "advertise check-config config data-dir debug help join listen node node-id peers "
           "port set version " },

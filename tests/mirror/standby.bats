@@ -170,7 +170,7 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
                 A=$old a drmq-recv "$topic" --single -g reader -n 2
                 A=$old mirror -e
                 expect 0
-                [[ $topic =~ ^(d81e1626|c129406b|a4424656|9354c140)$ ]] || says "Schedules, .* are not copied until"
+                [[ $topic =~ ^(d81e1626|c129406b|a4424656|9354c140|5542c23f)$ ]] || says "Schedules, .* are not copied until"
                 A=$old is_copied
                 [ "$(b drmq-recv "$topic" -g workers -n 1)" = 2 ]
                 [ "$(b drmq-recv "$topic" --single -g reader -e)" = 3 ]

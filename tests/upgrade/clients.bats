@@ -163,7 +163,7 @@ status_of() {
         [ "$(old drmq-recv single --from 5 -n 1)" = redriven ]
 }
 
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "the released daemon rejects the control of single jobs" {
         use_node old
         run_timeout drmqctl jobs cancel numbers 0
@@ -171,7 +171,7 @@ status_of() {
         says 'upgrade drmqd'
 }
 
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "the released daemon has no dead letters for ordered groups, so a rejected message stays" {
         use_node old
         drmq-send rejected bad

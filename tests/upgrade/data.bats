@@ -107,7 +107,7 @@ teardown() {
         opens_with_current
 }
 
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "the release's offline tools reject transactions instead of showing aborted messages" {
         for state in killed stopped; do
                 mkdir $state

@@ -127,7 +127,7 @@ opens_with_features() {
         [ "$(kafka_offset "$node")" = '42 a note' ]
 }
 
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "a limited token needs level 8, and never becomes an unlimited one in the release" {
         old start_drmqd_as "$node"
         drmqctl users add ann --admin --no-password
@@ -143,7 +143,7 @@ opens_with_features() {
         run ! old drmqctl log salvage data --to copy
 }
 
-# bats test_tags=not:d81e1626,not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "an ACL needs level 9, and the release neither hides nor drops one" {
         old start_drmqd_as "$node"
         run ! drmqctl acl add ann deny read --topic orders

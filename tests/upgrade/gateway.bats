@@ -143,7 +143,7 @@ verb_options() {
         problem 403
 }
 
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "the current gateway rejects SQS requests for the released daemon, and says why" {
         local queue='"QueueUrl":"http://localhost/000000000000/jobs"' request
 

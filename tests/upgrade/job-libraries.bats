@@ -13,7 +13,7 @@ setup() {
         cd "$app" || return
 }
 
-# bats test_tags=not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "the current Python library works with the released gateway, and loses no job that needs a newer one" {
         install_python "$built"/drmq-*.whl
         cat >test_old.py <<'END'
@@ -59,7 +59,7 @@ END
         run_pytest test_group.py
 }
 
-# bats test_tags=not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "the current Node library works with the released gateway, and loses no job that needs a newer one" {
         install_node
         cat >old.mjs <<'END'
@@ -100,7 +100,7 @@ END
         run_node_test jobs.test.mjs
 }
 
-# bats test_tags=not:d81e1626,not:9354c140
+# bats test_tags=not:d81e1626,not:9354c140,not:5542c23f
 @test "the current libraries say that replace, Snooze and limits need a newer gateway" {
         install_python "$built"/drmq-*.whl
         install_node

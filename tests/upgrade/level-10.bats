@@ -99,7 +99,7 @@ continues_level_10() {
         replies 200 '.messages == [] and (has("warning") | not)'
 }
 
-# bats test_tags=not:a4424656,not:9354c140
+# bats test_tags=not:a4424656,not:9354c140,not:5542c23f
 @test "the release rejects a file with cluster settings, and its node takes other files without a trial" {
         old start_drmqd_as "$node"
         old run -2 drmqctl apply "$BATS_TEST_DIRNAME/../golden/apply/0.7.0.conf"

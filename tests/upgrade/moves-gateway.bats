@@ -60,7 +60,7 @@ teardown() {
         drmqctl -b "$(cluster_address 2)" connections --json | jq -s 'map(select(.protocol == "relayed").user) | unique' >guests
         jq -e '. - ["ann", "oidc:bob"] == []' guests
         # A client of version 0.6.0 or later follows the partition, and may have done so before node 2 became its leader.
-        [[ $DRMQ_RELEASE =~ (c129406b|a4424656|9354c140)$ ]] || jq -e 'length == 2' guests
+        [[ $DRMQ_RELEASE =~ (c129406b|a4424656|9354c140|5542c23f)$ ]] || jq -e 'length == 2' guests
 
         touch stop
         finish sender

@@ -14,7 +14,7 @@ teardown() { released_teardown; }
 }
 
 # Later clients connect to the new leader, and need no relay.
-# bats test_tags=not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "a released worker keeps its job when the node that relays it stops" {
         drmqctl topics create jobs --partitions 2
         drmq-send jobs --partition 0 long
@@ -37,7 +37,7 @@ teardown() { released_teardown; }
 }
 
 # From 0.7.0 on, clients leave the old shard.
-# bats test_tags=not:a4424656,not:9354c140
+# bats test_tags=not:a4424656,not:9354c140,not:5542c23f
 @test "ok-to-stop names released clients that need the old shard of a topic, until the node is drained" {
         local node
 

@@ -138,7 +138,7 @@ has_everything() { # NODE
         old drmq-recv numbers -e --dir "$(cluster_data "$1")" 2>/dev/null | cmp -s - <(seq 300000)
 }
 
-# bats test_tags=not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "the released programs reject a commit journal of a newer format" {
         local fixtures=(journal-stamps)
 

@@ -50,7 +50,7 @@ read_with_release() {
         done
 }
 
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140
+# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "the released daemon rejects transactions, and stores nothing" {
         old start_drmqd_as "n$BATS_TEST_NUMBER"
         use_node "n$BATS_TEST_NUMBER"
