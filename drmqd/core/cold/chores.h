@@ -95,6 +95,7 @@ struct tiering_notes {
                 known;     /* the last catalog that this leader has published or followed */
         bool has_followed; /* it is from another writer */
         usec_t sweep_usec, sweep_gap_usec;
+        bool is_sweep_interrupted; /* it continues after swept_key, when the other chores have had a turn */
         int64_t swept_erased_ms;
         uint64_t aged_index;  /* the garbage up to here has waited for a whole grace period */
         uint64_t aging_index; /* and that up to here has been waiting since @aging_usec */
@@ -168,6 +169,7 @@ struct tiering {
         uint64_t n_checkpoint_failures;
         struct io_bucket_page page;
         size_t marker_at;
+        char swept_key[IO_BUCKET_KEY_MAX];
 };
 
 /* ---- tiering.c ---- */

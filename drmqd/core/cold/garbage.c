@@ -130,18 +130,35 @@ void sweep_soon(struct tiering *t) {
                 MIN(t->notes.sweep_usec, usec_add(tiering_now(t), t->notes.sweep_gap_usec));
 }
 
-/* Lists the next page under the prefix of this cluster, or of one that it has taken over from. */
-static int list_run(struct tiering *t) {
-        const char *after = t->page.has_more ? t->page.objects[t->page.n_objects - 1].key : "";
+/* Finds the prefix of the key after which an interrupted sweep continues. If there is none, the sweep begins again. */
+static void find_prefix(struct tiering *t) {
         char prefix[COLD_KEY_MAX];
 
-        if (t->marker_at == 0 && !t->page.has_more && check_sole_writer(t) < 0)
-                return IO_BUCKET_FAILED;
+        for (t->marker_at = 0; t->marker_at < t->marker.n_ids; t->marker_at++) {
+                cold_prefix(prefix, t->marker.ids[t->marker_at], t->shard->number);
+                if (strncmp(t->swept_key, prefix, strlen(prefix)) == 0)
+                        return;
+        }
+        t->marker_at = 0;
+        t->swept_key[0] = '\0';
+}
+
+/* Lists the next page under the prefix of this cluster, or of one that it has taken over from. */
+static int list_run(struct tiering *t) {
+        char prefix[COLD_KEY_MAX];
+
         return io_bucket_list(t->job.io->bucket,
                               cold_prefix(prefix, t->marker.ids[t->marker_at], t->shard->number),
-                              after,
+                              t->swept_key,
                               &t->page,
                               &t->error);
+}
+
+static int first_list_run(struct tiering *t) {
+        if (check_sole_writer(t) < 0)
+                return IO_BUCKET_FAILED;
+        find_prefix(t);
+        return list_run(t);
 }
 
 /* No upload of this leader is under way, and none of an earlier term can be listed any more. A later term
@@ -176,11 +193,21 @@ static void next_page(struct tiering *t, int r) {
         struct tiering_notes *notes = &t->notes;
         const struct tiering_config config = tiering_config(t);
 
-        if (r >= 0 && (t->page.has_more || ++t->marker_at < t->marker.n_ids)) {
+        t->swept_key[0] = '\0';
+        if (r >= 0 && t->page.has_more) {
+                memcpy(t->swept_key,
+                       t->page.objects[t->page.n_objects - 1].key,
+                       sizeof(t->swept_key));
+                /* A large bucket takes long to list, and only uploads and evictions make room for new messages. */
+                notes->is_sweep_interrupted =
+                        !notes->is_flushing && tiering_space(t) != SPACE_AMPLE;
+        }
+        if (r >= 0 && !notes->is_sweep_interrupted &&
+            (t->page.has_more || ++t->marker_at < t->marker.n_ids)) {
                 tiering_run(t, IO_LANE_UPLOAD, list_run, on_page);
                 return;
         }
-        if (r >= 0) {
+        if (r >= 0 && !notes->is_sweep_interrupted) {
                 notes->sweep_gap_usec = MIN(SWEEP_GROWTH * MAX(notes->sweep_gap_usec,
                                                                SWEEP_TICKS_MIN * config.tick_usec),
                                             config.sweep_usec);
@@ -214,9 +241,12 @@ bool sweep_begin(struct tiering *t) {
         if (!tiering_is_flushing(t, CHORE_SWEEP) && tiering_now(t) < t->notes.sweep_usec)
                 return false;
 
-        t->marker_at = t->n_names = t->n_done = 0;
+        if (!t->notes.is_sweep_interrupted || t->notes.is_flushing)
+                t->swept_key[0] = '\0';
+        t->notes.is_sweep_interrupted = false;
+        t->n_names = t->n_done = 0;
         t->may_be_shared = false;
         t->version = t->notes.known;
-        run_with_claims(t, list_run, on_page);
+        run_with_claims(t, first_list_run, on_page);
         return true;
 }

@@ -1092,6 +1092,52 @@ TEST(the_limit_of_the_log_evicts_early_and_deletes_nothing) {
         pass_through(&n);
 }
 
+static void put_object(struct node *n, const char *key) {
+        struct io_bucket_error error;
+
+        ASSERT_OK(io_bucket_put_bytes(sim_bucket_io(n->bucket), key, "x", 1, &error));
+}
+
+TEST(a_long_search_for_orphans_does_not_keep_a_shard_full) {
+        struct cold_name orphan = { .term = 1, .id = UINT64_MAX };
+        char prefix[COLD_KEY_MAX], key[IO_BUCKET_KEY_MAX];
+        unsigned n_rejected = 0;
+        struct node n;
+        uint64_t id;
+
+        prepare(&n);
+        n.f.config.log_max_bytes = 4 * SEGMENT_BYTES_MIN;
+        n.f.config.tiering.object_bytes = 512 << 10;
+        start(&n);
+        /* These keys fill 500 pages, and the orphan comes after them. */
+        memcpy(orphan.cluster_id, datadir_identity(n.f.broker->datadir)->cluster_id, 16);
+        for (unsigned i = 0; i < 3500; i++) {
+                (void) snprintf(
+                        key, sizeof(key), "%s-%u", cold_prefix(prefix, orphan.cluster_id, 1), i);
+                put_object(&n, key);
+        }
+        put_object(&n, cold_object_key(key, &orphan, 1));
+
+        /* The topic without tiering keeps the shard short of space throughout. */
+        id = broker_client_topic(&n.c, "kept", 1);
+        set(&n, "kept", POLICY_RETENTION_MS, HOUR_MS);
+        produce(&n, id, 'K', 1200);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        for (unsigned count = 0; count < 3000;)
+                if (try_produce(&n, id, 'T') == DRMQ_ERROR_NONE) {
+                        count++;
+                        n_rejected = 0;
+                } else {
+                        ASSERT_LT(n_rejected++, 10);
+                        run(&n, 1);
+                }
+
+        ASSERT_NULL(cold_garbage(shard_of(&n)->state, orphan.id));
+        run(&n, 60);
+        ASSERT_NOT_NULL(cold_garbage(shard_of(&n)->state, orphan.id));
+        end(&n);
+}
+
 TEST(a_full_disk_recovers_by_evicting) {
         struct node n;
 
