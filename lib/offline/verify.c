@@ -42,6 +42,10 @@ struct followed {
         struct map_node by_id;
         uint64_t id;
         uint64_t next_offset;
+        bool is_at_store_end; /* no entry of the Raft log has advanced next_offset yet */
+        /* A gap between the store and the Raft log, which report_gaps() examines. */
+        char *gap_path;
+        uint64_t gap_pos, gap_first, gap_last;
 };
 
 struct verify {
@@ -267,12 +271,16 @@ static void forget_window(struct shard_verify *s) {
 
 /* ---- Entries ---- */
 
-static int
-tell_offsets(struct shard_verify *s, uint64_t pos, uint64_t id, uint64_t first, uint64_t last) {
+static int tell_offsets(struct shard_verify *s,
+                        const char *path,
+                        uint64_t pos,
+                        uint64_t id,
+                        uint64_t first,
+                        uint64_t last) {
         tell(s->v,
              (struct verify_finding){
                      .is_damage = true,
-                     .path = s->segment->path,
+                     .path = path,
                      .pos = pos,
                      .shard = s->number,
                      .partition_id = id,
@@ -319,14 +327,28 @@ static int check_slices(struct shard_verify *s, const struct entry *e, uint64_t 
                 if (slice->base_offset < f->next_offset) {
                         tell_entries(s, true, pos, e->index, e->index, "the offsets go backwards");
                         is_good = false;
+                } else if (slice->base_offset > f->next_offset && f->is_at_store_end) {
+                        f->gap_path = mem_strdup(s->segment->path);
+                        if (!f->gap_path)
+                                return -ENOMEM;
+                        f->gap_pos = pos;
+                        f->gap_first = f->next_offset;
+                        f->gap_last = slice->base_offset - 1;
                 } else if (slice->base_offset > f->next_offset) {
-                        (void) tell_offsets(s, pos, f->id, f->next_offset, slice->base_offset - 1);
+                        (void) tell_offsets(s,
+                                            s->segment->path,
+                                            pos,
+                                            f->id,
+                                            f->next_offset,
+                                            slice->base_offset - 1);
                         is_good = false;
                 }
+                f->is_at_store_end = false;
 
                 if (batch_view_init(slice->batch, slice->batch_bytes, &b) != 0 ||
                     (uint64_t) b.base_offset != slice->base_offset || batch_verify(&b) < 0) {
-                        (void) tell_offsets(s, pos, f->id, slice->base_offset, UINT64_MAX);
+                        (void) tell_offsets(
+                                s, s->segment->path, pos, f->id, slice->base_offset, UINT64_MAX);
                         f->next_offset = slice->base_offset;
                         is_good = false;
                         continue;
@@ -1153,10 +1175,25 @@ static int follow_store(struct shard_verify *s, const struct store *store) {
                 const struct store_partition *p = store->partitions + i;
                 struct followed *f;
 
-                if (p->id != PARTITION_OUTCOMES && follow(s, p->id, p->next_offset, &f) < 0)
+                if (p->id == PARTITION_OUTCOMES)
+                        continue;
+                if (follow(s, p->id, p->next_offset, &f) < 0)
                         return -ENOMEM;
+                f->is_at_store_end = true;
         }
         return 0;
+}
+
+/* The store does not record the offsets of a partition that has been deleted, although the Raft log can still have its
+ * last entries. So a gap between the two is corruption only if the partition exists at the end of the log. */
+static void report_gaps(struct shard_verify *s) {
+        MAP_FOREACH(&s->followed, n) {
+                const struct followed *f = CONTAINER_OF(n, struct followed, by_id);
+
+                if (f->gap_path && (!s->state || state_partition(s->state, f->id)))
+                        (void) tell_offsets(
+                                s, f->gap_path, f->gap_pos, f->id, f->gap_first, f->gap_last);
+        }
 }
 
 /* ---- A shard ---- */
@@ -1240,8 +1277,11 @@ static int begin_state(struct shard_verify *s, uint64_t first_index) {
 
 static void forget_followed(struct shard_verify *s) {
         MAP_FOREACH(&s->followed, n) {
+                struct followed *f = CONTAINER_OF(n, struct followed, by_id);
+
                 map_remove(&s->followed, n);
-                mem_free(CONTAINER_OF(n, struct followed, by_id));
+                mem_free(f->gap_path);
+                mem_free(f);
         }
 }
 
@@ -1306,6 +1346,7 @@ static int verify_segments(struct shard_verify *s, const struct store *store) {
                 if (r < 0)
                         return r;
         }
+        report_gaps(s);
         /* Checkpoints are of what is synced: a start refuses such a log. */
         if (s->next_index <= s->checkpoint_index)
                 tell_entries(

@@ -4,6 +4,7 @@
 #include "drmqd/core/shard/cleaner/cleaner-internal.h"
 #include "drmqd/core/shard/cleaner/cleaner-plan.h"
 #include "drmqd/core/shard/shard.h"
+#include "offline/verify.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 
@@ -323,6 +324,46 @@ TEST(a_full_disk_at_every_write_only_delays_the_cleaner) {
                         check_cleaned(&n);
                         end(&n);
                 }
+}
+
+static void ignore_finding(_unused_ void *userdata, _unused_ const struct verify_finding *f) {}
+
+/* Verifies a copy of the disk on which the store ends one offset before the partition's entries in the Raft log. */
+static uint64_t count_damage_with_gap(struct node *n, uint64_t partition_id) {
+        static const struct verify_events events = { .on_finding = ignore_finding };
+        _cleanup_(sim_disk_freep) struct sim_disk *copy = NULL;
+        _cleanup_(store_unrefp) struct store *store = NULL;
+        struct store_partition *p;
+        struct verify_sums sums;
+
+        ASSERT_OK(sim_disk_clone(n->f.disk, /* seed= */ 1, &copy));
+        ASSERT_OK(store_copy(store_of(n), &store));
+        ASSERT_OK(store_get_partition(store, partition_id, &p));
+        p->next_offset--;
+        ASSERT_OK(store_save(sim_disk_io(copy), SHARD_DIR, store));
+        ASSERT_OK(verify_directory(sim_disk_io(copy), BROKER_FIXTURE_DIR, &events, NULL, &sums));
+        return sums.n_damaged;
+}
+
+/* The cleaner leaves such a gap if it takes a segment after the deletion, and the next one has older entries too. */
+TEST(verify_accepts_a_gap_after_the_store_only_in_a_deleted_partition) {
+        struct node n;
+
+        begin(&n, 1);
+        produce(&n, n.purged, 'p', 1);
+        purge(&n, n.purged, 1);
+        produce(&n, n.deleted, 'd', 3);
+        flush(&n);
+        produce(&n, n.deleted, 'd', 3);
+        ASSERT_EQ(count_damage_with_gap(&n, n.deleted), 1);
+
+        ASSERT_EQ(broker_client_delete(&n.c, "deleted"), DRMQ_ERROR_NONE);
+        for (unsigned i = 0; state_partition(shard_of(&n)->state, n.deleted); i++) {
+                ASSERT_LT(i, 1000);
+                broker_fixture_run(&n.f, 10 * USEC_PER_MSEC);
+        }
+        ASSERT_EQ(count_damage_with_gap(&n, n.deleted), 0);
+        end(&n);
 }
 
 TEST(a_reader_keeps_its_pack_until_it_is_done) {
