@@ -13,6 +13,8 @@
 #include "base/text/text.h"
 #include "io/zone-file.h"
 
+#define LISTING_TRIES 3u
+
 struct row {
         struct drmq_schedule_info info;
         struct schedule_overlap overlap;
@@ -215,6 +217,29 @@ static int ask_statuses(struct listing *l, const char *name) {
         return 0;
 }
 
+/* A row is unknown without a reason if its shard has responded, and did not have it. */
+static bool is_missing(const struct row *row) {
+        return row->info.state == DRMQ_SCHEDULE_UNKNOWN && !row->info.problem;
+}
+
+/* Between the two requests, a schedule can be removed, or a split can move it to another shard. Only a new listing tells
+ * which has happened. */
+static int ask_all(struct listing *l, const char *name) {
+        for (unsigned n_tries = 1;; n_tries++) {
+                size_t n_missing = 0;
+                int r;
+
+                l->n = 0;
+                r = ask_definitions(l, name);
+                if (r >= 0)
+                        r = ask_statuses(l, name);
+                for (size_t i = 0; r >= 0 && i < l->n; i++)
+                        n_missing += is_missing(l->rows + i);
+                if (n_missing == 0 || n_tries == LISTING_TRIES)
+                        return r;
+        }
+}
+
 _public_ int drmq_schedules_list(drmq_client *c,
                                  const char *name,
                                  const struct drmq_schedule_info **ret,
@@ -238,9 +263,7 @@ int client_schedules_list(drmq_client *c,
         assert_return(ret, -EINVAL);
         assert_return(ret_n, -EINVAL);
 
-        r = ask_definitions(&l, name);
-        if (r >= 0)
-                r = ask_statuses(&l, name);
+        r = ask_all(&l, name);
         if (r < 0)
                 return r;
         infos = client_keep(c, (l.n + 1) * sizeof(*infos));
@@ -248,12 +271,11 @@ int client_schedules_list(drmq_client *c,
         if (!infos || !overlaps)
                 return client_no_memory(c);
 
-        /* A row that is unknown without a reason was removed between the two requests. */
         *ret = infos;
         *ret_overlaps = overlaps;
         *ret_n = 0;
         for (size_t i = 0; i < l.n; i++)
-                if (l.rows[i].info.state != DRMQ_SCHEDULE_UNKNOWN || l.rows[i].info.problem) {
+                if (!is_missing(l.rows + i)) {
                         overlaps[*ret_n] = l.rows[i].overlap;
                         infos[(*ret_n)++] = l.rows[i].info;
                 }

@@ -256,3 +256,16 @@ END
                 diff before - <<<"$output"
         done
 }
+
+@test "a schedule is listed although a split moves it during the listing" {
+        start_drmqd_as moving
+        export DRMQ_BROKERS=unix:$(drmqd_dir moving)/socket
+        drmq-send stays x
+        drmqctl schedules add moved "$topic" --every 1h
+        # These bytes begin the request for the status in shard 1, which follows that for the definition.
+        run_timeout "$BATS_TEST_DIRNAME/../../lib/lose-response.py" "$(<"$(drmqd_dir moving)/address")" $'\x08\x01\x12\x05moved' \
+                "drmqctl shards split 1 $topic >&2" drmqctl schedules list moved --json
+        stop_drmqd moving
+        expect 0
+        jq -e '.state == "active"' <<<"$output"
+}
