@@ -110,7 +110,7 @@ knows_all() { # ADDRESS
                 restart "$i" "${secret[@]}"
                 cluster_wait_healthy
         done
-        cluster_until 20 grep -q 'All nodes support feature level 13' "$cluster"/[123]/log
+        cluster_until 20 grep -q 'All nodes support feature level 14' "$cluster"/[123]/log
         drmqctl topics create later
         cluster_until 20 drmqctl -b "$(cluster_address 1)" topics describe later
         is_readable_on_links after

@@ -39,7 +39,7 @@
 #define FEATURE_LEVEL_ZEROES 2u
 /* What every cluster can do from its birth on. */
 #define FEATURE_LEVEL_MIN 1u
-#define FEATURE_LEVEL_MAX 13u
+#define FEATURE_LEVEL_MAX 14u
 /* Consumer groups are logged. */
 #define FEATURE_LEVEL_GROUPS 2u
 /* Settings of the cluster are logged. */

@@ -401,7 +401,7 @@ TEST(what_of_a_cluster_does_not_go_together_is_told) {
         expect_note(&r.notes, LOG_ERR, "cluster.peers lists node 2 twice", "");
         expect_note(&r.notes, LOG_ERR, "cluster.peers lists a:1 twice", "node 2 and node 4");
         expect_note(&r.notes, LOG_ERR, "cluster.election_timeout", "cluster.heartbeat");
-        expect_note(&r.notes, LOG_ERR, "cluster.feature_level is 99", "1 to 13");
+        expect_note(&r.notes, LOG_ERR, "cluster.feature_level is 99", "1 to 14");
         ASSERT_EQ(r.notes.n_errors, 5);
 }
 
