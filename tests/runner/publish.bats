@@ -124,15 +124,18 @@ END
         grep -E 'shared one machine: .* For `.*`, that machine was: ' docs/performance.md
 }
 
-@test "a tag selects commands, and the rows of a newer version are marked" {
+@test "a tag selects commands, and each table says which versions its rows are from" {
         publish run build/bin
         sed -i "s#run = 'cat build/delay#tag = 'quick', &#" tests/bench/figures/plan.toml
         sed -i s/1.2.3/1.3.0/ build/bin/drmqd
         publish run build/bin quick
-        grep '^Version 1.2.3 [^†]*$' docs/performance.md
-        grep '^Version 1.3.0 .*, in the rows with †' docs/performance.md
-        grep -F '| Delay † |' docs/performance.md
+        publish check
+        grep '^Version 1.2.3 ' docs/performance.md
+        grep '^Version 1.3.0 ' docs/performance.md
+        grep -Fx 'Measured with version 1.2.3, except where noted:' docs/performance.md
+        grep -F '| Delay (version 1.3.0) |' docs/performance.md
         grep -F '| Rate |' docs/performance.md
+        grep -Fx 'Measured with version 1.3.0:' README.md
 }
 
 @test "an interrupted run keeps the finished commands, and can be completed" {

@@ -38,11 +38,7 @@ class Row:
     better: str = ""
     settings: str = ""
     only_drmq_syncs: bool = False
-    is_newer: bool = False  # than the oldest version in the results
-
-    @property
-    def label(self) -> str:
-        return self.title + " †" * self.is_newer
+    version: str = ""  # of DRMQ; empty if the row has not been measured
 
     @property
     def other(self) -> str | None:
@@ -108,7 +104,7 @@ def read_rows(plan: Json, results: Json) -> list[Row]:
     turns = {row: sides for run in results["runs"] for row, sides in run["turns"].items()}
     kinds = {table["name"]: table["kind"] for table in plan["table"]}
     optional = {table["name"] for table in plan["table"] if table.get("optional")}
-    newer = {row for run in results["runs"] if run["version"] != own_versions(results)[0] for row in run["turns"]}
+    versions = {row: run["version"] for run in results["runs"] for row in run["turns"]}
 
     rows = []
     for described in plan["row"]:
@@ -116,7 +112,7 @@ def read_rows(plan: Json, results: Json) -> list[Row]:
             raise PublishError(f'The row "{described["id"]}" has no results.')
         sides = dict(sorted(turns.get(described["id"], {}).items(), key=lambda item: item[0] != "DRMQ"))
         row = Row(**described, turns=sides, has_peer=kinds[described["table"]] == "peers",
-                  is_newer=described["id"] in newer)
+                  version=versions.get(described["id"], ""))
         counts = {len(values) for values in sides.values()}
         if len(counts) > 1:
             raise PublishError(f'The sides of the row "{row.id}" have different numbers of turns.')

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Writes the rows as Markdown."""
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from statistics import median
 
@@ -27,15 +28,15 @@ def verdict(row: Row) -> str:
     return text + spread(factors)
 
 
-def headline(line: Json, row: Row) -> list[str]:
-    row = replace(row, better=row.better or line["better"])
-    return [line["title"], *compared(row), verdict(row) if row.other else ""]
+def headlines(table: Json, rows: list[Row]) -> str:
+    return markdown([table["heading"], "DRMQ", "Peer", "Better"],
+                    ([row.title, *compared(row), verdict(row) if row.other else ""] for row in rows))
 
 
 def peers(table: Json, rows: list[Row]) -> str:
     """Both sides, which of them is better, and a numbered note for each distinct text of settings."""
     notes = list(dict.fromkeys(" ".join(row.settings.split()) for row in rows))
-    lines = ([row.label, *compared(row), verdict(row), str(notes.index(" ".join(row.settings.split())) + 1)]
+    lines = ([row.title, *compared(row), verdict(row), str(notes.index(" ".join(row.settings.split())) + 1)]
              for row in rows)
     return (markdown([table["heading"], "DRMQ", "Peer", "Better", "Note"], lines) + "\n\n"
             + "\n".join(f"{i}. {note}" for i, note in enumerate(notes, 1)))
@@ -44,7 +45,7 @@ def peers(table: Json, rows: list[Row]) -> str:
 def baseline(table: Json, rows: list[Row]) -> str:
     """The figure, and its ratio to another one if the row has two sides."""
     return markdown([table["heading"], "Figure", "Compared with", "Ratio"],
-                    ([row.label, *compared(row),
+                    ([row.title, *compared(row),
                       number(median(row.ratios()), 2) + spread(row.ratios()) if row.other else ""] for row in rows))
 
 
@@ -52,23 +53,22 @@ def columns(table: Json, rows: list[Row]) -> str:
     """A column for each side."""
     sides = list(dict.fromkeys(side for row in rows for side in row.turns)) or ["DRMQ"]
     return markdown([table["heading"], *("Figure" if side == "DRMQ" else side for side in sides)],
-                    ([row.label, *(row.amount(side) if side in row.turns or not row.turns else "" for side in sides)]
+                    ([row.title, *(row.amount(side) if side in row.turns or not row.turns else "" for side in sides)]
                      for row in rows))
 
 
-def conditions(results: Json, rows: list[Row]) -> str:
+def conditions(results: Json) -> str:
     def measured(version: str) -> str:
         runs = [run for run in results["runs"] if run["version"] == version]
         commits, dates = (", ".join(dict.fromkeys(run[key][:n] for run in runs))
                           for key, n in (("commit", 8), ("date", 10)))
-        marked = any(row.is_newer for row in rows for run in runs if row.id in run["turns"])
         machine = "{processor}, {cores} cores, {memory_gib} GiB, Linux {kernel}, {file_system}"
         scripts: dict[str, list[str]] = {}
         for run in runs:
             scripts.setdefault(machine.format(**(results | run)["machine"]), []).append(f"`{run['command']}`")
         usual, *others = sorted(scripts, key=lambda name: -len(scripts[name]))
         build = "Its daemon was built without the packages' profile-guided optimization. "
-        return (f"Version {version} (commit {commits}) was measured on {dates}{', in the rows with †' * marked}. "
+        return (f"Version {version} (commit {commits}) was measured on {dates}. "
                 f"{build * any(run.get('no_profile') for run in runs)}"
                 f"All nodes and clients shared one machine: {usual}."
                 + "".join(f" For {', '.join(scripts[name])}, that machine was: {name}." for name in others))
@@ -78,12 +78,25 @@ def conditions(results: Json, rows: list[Row]) -> str:
     return "\n".join([*map(measured, own_versions(results)), f"The other programs were {peers}."])
 
 
+def with_versions(kind: Callable[[Json, list[Row]], str], table: Json, rows: list[Row]) -> str:
+    """Writes the table below the version that most of its rows are from. The other rows name theirs."""
+    versions = Counter(row.version for row in rows if row.version)
+    if not versions:
+        return kind(table, rows)
+    [(usual, _)] = versions.most_common(1)
+    rows = [row if row.version in (usual, "") else replace(row, title=f"{row.title} (version {row.version})")
+            for row in rows]
+    return f"Measured with version {usual}{', except where noted' * (len(versions) > 1)}:\n\n{kind(table, rows)}"
+
+
 def regions(plan: Json, results: Json, rows: list[Row]) -> dict[str, str]:
     """Returns the text of each generated region of the pages, by its name."""
     kinds = {kind.__name__: kind for kind in (peers, baseline, columns)}
     by_id = {row.id: row for row in rows}
-    headlines = (headline(line, by_id[line["id"]]) for line in plan["headline"])
-    return {"conditions": conditions(results, rows),
-            "headlines": markdown(["", "DRMQ", "Peer", "Better"], headlines),
-            **{table["name"]: kinds[table["kind"]](table, [row for row in rows if row.table == table["name"]])
+    headline_rows = [replace(by_id[line["id"]], title=line["title"], better=by_id[line["id"]].better or line["better"])
+                     for line in plan["headline"]]
+    return {"conditions": conditions(results),
+            "headlines": with_versions(headlines, {"heading": ""}, headline_rows),
+            **{table["name"]: with_versions(kinds[table["kind"]], table,
+                                            [row for row in rows if row.table == table["name"]])
                for table in plan["table"]}}
