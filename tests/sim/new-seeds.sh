@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs the simulator $SIM from the seed $FIRST_SEED on: ordinary runs for the duration $SOAK, and thirty seeds of each focus.
+# Runs the simulator $SIM from the seed $FIRST_SEED on for $SOAK_SECONDS, of which the focuses share a third.
 set -euo pipefail
 
 read -ra focuses < <("${SIM:?}" --help | sed -n 's/.*--focus NAME.*: //p')
@@ -16,7 +16,9 @@ simulate() {
 }
 
 echo "1..$((${#focuses[@]} + 1))"
-simulate --for "${SOAK:?}" "${flags[@]}"
+focus_seconds=$((${SOAK_SECONDS:?} / 3 / (${#focuses[@]} + 1) + 1))
+left=$((SOAK_SECONDS - focus_seconds * ${#focuses[@]}))
+simulate --for "$((left > 0 ? left : 1))s" "${flags[@]}"
 for focus in "${focuses[@]}"; do
-        simulate --focus "$focus" --count 30 --quiet
+        simulate --focus "$focus" --for "${focus_seconds}s" --quiet
 done
