@@ -22,6 +22,7 @@ from disaster import Backup, backs_up_clusters
 from events import EVENTS, events_of
 from exemptions import EXEMPTIONS, exemptions_of
 from observer import Observer
+from waiting import show_logs
 
 PYTHON = TOP / "build/bystanders/venv/bin/python"
 LATECOMERS = 4
@@ -238,6 +239,8 @@ def main(name, patterns):
         "".join(f"{row}\t{event}\t{seconds:.2f}\n" for (row, event), seconds in pauses.items()))
     for row, event in sorted(pauses, key=pauses.get, reverse=True)[:3]:
         print(f"# {row} paused for {pauses[row, event]:.1f} s in {event}")
+    if any(results.values()):
+        show_logs(directory)
     if any(results.values()) or os.environ.get("KEEP"):
         run.note(f"the logs are in {directory}")
     else:

@@ -13,9 +13,11 @@ import threading
 import time
 from pathlib import Path
 
+from waiting import TIME_FACTOR
+
 TOP = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get("DRMQ_BUILD", TOP / "build")).resolve()
-PATIENCE = int(os.environ.get("DRMQ_TEST_TIMEOUT", 90))
+PATIENCE = 90 * TIME_FACTOR
 SERVERS = "drmq-gateway", "drmqd"
 # Producers and consumers have a load balancer each, so that they use different gateways.
 BALANCERS = {"producer": "127.0.70.201", "consumer": "127.0.70.202"}

@@ -14,13 +14,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster import BUILD, PATIENCE, TOP
+from waiting import TIME_FACTOR
 
 PROGRAMS = Path(__file__).resolve().parent / "programs"
 RELEASE = re.search(r"^RELEASES := .* (\w+)$", (TOP / "Makefile").read_text(), re.M)[1]
 PREVIOUS = TOP / "build/release" / RELEASE
 TICK = 0.25
-# Sanitized servers cannot keep up with the full traffic on two cores.
-SLOWDOWN = 4 if os.environ.get("SANITIZE") else 1
+# The full traffic needs about one core. Sanitized servers, or a busy machine, would fall further and further behind.
+SLOWDOWN = min(TIME_FACTOR, 4)
 
 
 @dataclass

@@ -5,8 +5,6 @@
 
 load clients
 
-patience=120
-
 teardown() {
         [ -z "${example-}" ] || { kill "$example" && wait "$example"; } || true
         cat log

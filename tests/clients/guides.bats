@@ -4,6 +4,7 @@
 # Follows the teaching pages of docs/jobs, and compares the output. guides/test_pages.py says how to write an example.
 
 load clients
+use_real_jq
 
 setup_file() {
         install_python "$built"/drmq-*.whl

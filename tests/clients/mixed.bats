@@ -138,7 +138,7 @@ END
         spawn "$python" -m drmq shop --processes 1 --queues python
         "$python" shop.py
         node shop.mjs send
-        patience=100 wait_until has_lines total 1
+        wait_within 100 has_lines total 1
         [ "$(cat total)" = 2 ]
 }
 
@@ -180,18 +180,18 @@ subprocess.run(["sh", "meet", messages[0]["Body"]])
 sqs.delete_message(QueueUrl=url, ReceiptHandle=messages[0]["ReceiptHandle"])
 END
         spawn env AWS_EC2_METADATA_DISABLED=true no_proxy='*' /usr/bin/python3 sqs.py
-        patience=100 wait_until curl -sf --noproxy '*' "$url/topics/mix/partitions/0/results/0"
+        wait_within 100 curl -sf --noproxy '*' "$url/topics/mix/partitions/0/results/0"
         spawn "$python" -c 'import drmq, json, subprocess
 queue = drmq.Queue("mix", group="sqs")
 queue.send({"from": "python"}, keep_result="1h")
 queue.work(lambda job: subprocess.call(["sh", "meet", json.dumps(job.data)]) or job.data)'
-        patience=100 wait_until has_lines seen 1
+        wait_within 100 has_lines seen 1
         spawn node --input-type=module -e 'import { Queue } from "drmq"; import { execFile } from "node:child_process";
                 const queue = new Queue("mix", { group: "sqs" });
                 await queue.send({ from: "node" }, { keepResult: "1h" });
                 await queue.work(({ data }) => new Promise((done) => execFile("sh", ["meet", JSON.stringify(data)], () => done(data))));'
         drmq-send mix --keep-result 1h '{"from":"shell"}'
-        patience=100 wait_until has_lines seen 3
+        wait_within 100 has_lines seen 3
         drmqctl jobs run sqs mix 0
         spawn drmq-recv mix -g sqs --exec 'sh meet "$(cat)"'
 

@@ -55,7 +55,6 @@ END
         }
         renew() { provider_set "{\"lifetime\": $1}" && provider_token_file app "$PWD/token"; }
         is_done() { prints_nothing drmq-recv python node -g workers --peek -e; }
-        patience=60
 
         renew 600
         send first

@@ -6,8 +6,6 @@
 
 load ../gateway/gateway
 
-patience=60
-
 setup() {
         cd "$BATS_TEST_TMPDIR" || return
         cluster_setup

@@ -8,8 +8,6 @@ load ../gateway/gateway
 
 setup() {
         cluster_setup
-        # shellcheck disable=SC2034 # for wait_until
-        patience=30
         cd "$BATS_TEST_TMPDIR" || return
 }
 

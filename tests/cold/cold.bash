@@ -9,7 +9,6 @@ load ../lib/cluster
 load stores
 
 kind=${DRMQ_COLD_STORE:-file}
-export patience=60
 
 bucket_start() {
         unset "${!AWS_@}"

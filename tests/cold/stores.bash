@@ -12,7 +12,8 @@
 # STORE_ENDPOINT is http://127.0.0.1:PORT, and STORE_URL is that with the bucket.
 # DRMQ_STORES names a directory that already has bin/minio and bin/weed.
 
-STORE_PROGRAMS=${DRMQ_STORES:-$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)/build/stores}
+store_top=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+STORE_PROGRAMS=${DRMQ_STORES:-$store_top/build/stores}
 STORE_ACCESS_KEY=test-access-key
 STORE_SECRET_KEY=test/secret+key
 
@@ -57,28 +58,17 @@ store_keys() {
         grep -oP '<Key>\K[^<]*' <<<"$xml" || true
 }
 
-# Prints the first of eight consecutive free ports. They lie below the ephemeral range, so that no client takes one
-# while the store is down.
-store_free_ports() {
-        local first
-
-        while :; do
-                first=$((10000 + RANDOM % 2000 * 8))
-                [ -n "$(ss -Htan "( sport >= :$first and sport < :$((first + 8)) )")" ] || break
-        done
-        echo "$first"
-}
-
 # store_start minio|seaweedfs DIRECTORY
 store_start() {
         export STORE_KIND=$1 STORE_DIR=$2 STORE_PORT STORE_ENDPOINT STORE_URL STORE_CREDENTIALS=$2/credentials
-        STORE_PORT=$(store_free_ports)
+        mkdir -p "$STORE_DIR/data"
+        # SeaweedFS also uses the next seven ports.
+        STORE_PORT=$(DRMQ_PORT_COUNTER=${DRMQ_PORT_COUNTER:-$STORE_DIR/port-counter} "$store_top/tests/lib/free-ports.pl" 8 | sed -n 1p)
         STORE_ENDPOINT=http://127.0.0.1:$STORE_PORT
         [ -z "${STORE_CA:-}" ] || STORE_ENDPOINT=https://127.0.0.1:$STORE_PORT
         STORE_URL=$STORE_ENDPOINT/drmq
 
         store_install "$STORE_KIND" || return
-        mkdir -p "$STORE_DIR/data"
         printf '[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n' \
                 "$STORE_ACCESS_KEY" "$STORE_SECRET_KEY" >"$STORE_CREDENTIALS"
         store_restart
@@ -124,7 +114,7 @@ store_is_ready() {
 
 # Starts the store on its existing data, and waits until it accepts objects.
 store_restart() {
-        local deadline=$((SECONDS + 90))
+        local deadline=$((SECONDS + 90 * ${DRMQ_TIME_FACTOR:-1}))
 
         head -c 200000 /dev/urandom >"$STORE_DIR/probe"
         (cd "$STORE_DIR" && "store_exec_$STORE_KIND") >>"$STORE_DIR/log" 2>&1 </dev/null 3>&- &

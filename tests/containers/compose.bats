@@ -30,7 +30,6 @@ setup_file() {
         for n in 1 2 3; do attach "drmq$n" "1$n" "drmq$n"; done
         attach gateway 20 gateway
 }
-teardown() { show_logs_after_failure; }
 teardown_file() { runtime_teardown; }
 
 @test "the compose file names only files that exist, and publishes ports only on loopback" {

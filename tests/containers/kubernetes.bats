@@ -75,7 +75,6 @@ setup_file() {
         "$work/deploy/make-secrets.sh" "$secrets"
         start_api_server
 }
-teardown() { show_logs_after_failure; }
 teardown_file() {
         stop_api_server
         runtime_teardown
@@ -123,7 +122,7 @@ teardown_file() {
         stop_container drmq-1
         seq 1001 2000 | as_admin drmq-send numbers
         start_pod drmq-1 21 node
-        patience=90 wait_until probe drmq-1 node readinessProbe
+        wait_within 90 probe drmq-1 node readinessProbe
         for n in 0 1; do wait_until runc exec "drmq-$n" drmqctl status; done
         runc exec drmq-1 drmq-recv numbers -e | cmp - <(seq 2000)
 }

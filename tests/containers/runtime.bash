@@ -10,7 +10,6 @@ fi
 
 load ../lib/drmq
 
-patience=60
 work=$BATS_FILE_TMPDIR
 tools=$DRMQ_CONTAINERS/tools/bin
 
@@ -35,10 +34,6 @@ runtime_teardown() {
         local name
 
         for name in $(runc list -q); do runc delete --force "$name"; done
-}
-
-show_logs_after_failure() {
-        [ -n "${BATS_TEST_COMPLETED:-}" ] || tail -n 20 "$work"/*.log
 }
 
 # attach NAME NUMBER HOST... - gives the container a new network namespace with the address 192.0.2.NUMBER.

@@ -29,7 +29,6 @@ setup() {
         rm -f "$work"/*.log
 }
 teardown() {
-        show_logs_after_failure
         runtime_teardown
 }
 

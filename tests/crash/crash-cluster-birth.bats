@@ -18,7 +18,7 @@ steps=('Listening on' 'is contacting the other nodes' 'All nodes are up|bootstra
 
 says_one() { grep -qsE "$1" "$cluster"/[123]/log; }
 wait_for_words() { # PATTERN
-        local deadline=$((SECONDS + 60))
+        local deadline=$((SECONDS + 60 * time_factor))
 
         until says_one "$1"; do [ "$SECONDS" -lt "$deadline" ] || missed_deadline "$1" || return; done
 }
@@ -88,7 +88,7 @@ is_half_born() { # NODE...
                 cluster_node_start "$i"
         done
         # Each for itself. What waits as the others do would say these words where it is but late.
-        patience=30 wait_until cluster_is_healthy
+        wait_until cluster_is_healthy
         run cluster_is_one
         [ "$status" -eq 1 ]
         [[ $output == 'Not one cluster: '* ]]

@@ -71,7 +71,7 @@ member_lags() { at_least "$(member "$1" "$2" "$3")" "$4"; } # LEADER NODE WHAT A
         cluster_continue "$follower"
         cluster_wait_healthy
         cluster_until 20 has_all "$follower"
-        patience=60 wait_until tells "select(.kind == \"caught-up\" and .shard == 1 and .node == $follower)"
+        wait_until tells "select(.kind == \"caught-up\" and .shard == 1 and .node == $follower)"
         wait_until tells "select(.kind == \"node-up\" and .node == $follower)"
         [ "$(member "$leader" "$follower" lag_bytes)" -eq 0 ]
         [ "$(member "$leader" "$follower" lag_seconds)" = 0 ]

@@ -43,7 +43,7 @@ resident_mib() {
 
 # Ten thousand greetings, one after another, take a busy machine minutes; hostile() gives up after five.
 wait_long() { # COMMAND...
-        patience=280 wait_until "$@"
+        wait_within 280 "$@"
 }
 
 # crowd_comes HOW [ARGUMENT]...

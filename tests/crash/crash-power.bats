@@ -74,7 +74,7 @@ takes_bulk_paths() {
                 reader=$!
                 perl -e '$x = "x" x 8000; print "$_ $x\n" for 1 .. 60000' 3>&- | drmq-send "$topic" --offsets >"$dir/acked" 3>&- &
                 load_pid=$!
-                deadline=$((SECONDS + 60))
+                deadline=$((SECONDS + 60 * time_factor))
                 until takes_bulk_paths; do
                         ((SECONDS < deadline)) || missed_deadline 'direct writes, and reads from their buffers'
                 done
@@ -147,7 +147,7 @@ takes_backlog_paths() {
                 send_scattered "$topic" $((i * 30000 + 1)) $((i * 30000 + 30000))
                 n_old=$(metric_sum drmq_sort_written_bytes_total)
                 drmqctl config unset log.sort
-                deadline=$((SECONDS + 60))
+                deadline=$((SECONDS + 60 * time_factor))
                 until (($(metric_sum drmq_sort_written_bytes_total) > n_old)); do
                         ((SECONDS < deadline)) || missed_deadline 'a sorted pack'
                 done
@@ -183,7 +183,7 @@ streams_into_allocated_space() {
                 perl -e '$x = "x" x 1000; print "$_ $x\n" for 1 .. 500000' 3>&- |
                         drmq-send "$topic" --batch 8K --timeout 2min --offsets >"$dir/acked" 3>&- &
                 load_pid=$!
-                deadline=$((SECONDS + 60))
+                deadline=$((SECONDS + 60 * time_factor))
                 until streams_into_allocated_space; do
                         ((SECONDS < deadline)) || missed_deadline 'journaled writes to allocated space'
                 done

@@ -11,8 +11,6 @@ load ../lib/volume
 
 restarts=${DRMQ_RESTARTS:-$(volume 15 50)}
 topic=numbers
-# A tool gives up after half a minute, and says so: until then a machine is only busy.
-patience=40
 
 setup() {
         dir=$BATS_TEST_TMPDIR

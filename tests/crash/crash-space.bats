@@ -43,7 +43,7 @@ load_start_large() { # messages a second
 
 # Until it is so, 60 seconds at most; each try asks the daemon.
 until_status() { # PATTERN
-        local deadline=$((SECONDS + 60))
+        local deadline=$((SECONDS + 60 * time_factor))
 
         until drmqctl status 2>/dev/null | grep -q "$1"; do
                 [ "$SECONDS" -lt "$deadline" ] || { drmqctl status || true; missed_deadline "$1"; } || return
@@ -93,7 +93,7 @@ n_log_bytes() {
 }
 
 @test "a full disk aborts a large atomic send, and delays the output of an ordered pipeline" {
-        local deadline=$((SECONDS + 60)) worker
+        local deadline=$((SECONDS + 60 * time_factor)) worker
 
         daemon_start
         drmq-send in a b

@@ -82,6 +82,8 @@ cluster_node_start() { # NODE [OPTION]...
         if [ ! -e "$dir/disk" ]; then
                 truncate -s 2G "$dir/disk"
                 mkfs.ext4 -q -F "$dir/disk"
+        fi
+        if ! ip -n "$CLUSTER_NET" link show "tap$node" >/dev/null 2>&1; then
                 ip -n "$CLUSTER_NET" tuntap add dev "tap$node" mode tap
                 ip -n "$CLUSTER_NET" link set "tap$node" master br0 up
         fi

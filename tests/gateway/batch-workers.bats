@@ -5,8 +5,6 @@
 
 load gateway
 
-patience=60
-
 setup_file() { start_drmqd && start_gateway; }
 teardown_file() { stop_gateway && stop_drmqd; }
 

@@ -43,13 +43,13 @@ produce() { # FIRST LAST
         http POST /admin/topic-replicas -d '{"topics":["orders","other"],"replication_factor":3}'
         replies 202
         for topic in orders other; do
-                patience=90 wait_until gets "/topics/$topic/replicas" '.min_replicas == 3 and .step == "done"'
+                wait_within 90 gets "/topics/$topic/replicas" '.min_replicas == 3 and .step == "done"'
         done
         http PUT /topics/orders/replicas -d '{"replication_factor":2}'
         problem 409 allow_lowering
         http PUT /topics/orders/replicas -d '{"replication_factor":2,"allow_lowering":true}'
         replies 202
-        patience=90 wait_until gets /topics/orders/replicas '.max_replicas == 2 and .step == "done"'
+        wait_within 90 gets /topics/orders/replicas '.max_replicas == 2 and .step == "done"'
         gets /admin/balance '.pending_partitions == 0 and (.nodes | map(.led_partitions) | add) == 2'
 }
 
@@ -67,7 +67,7 @@ produce() { # FIRST LAST
         done
         leader=$(jq .leader "$reply")
         gets /admin/assignment-plan '.moves == [] and (.partitions[0] | .topic == "orders" and (.replicas | length) == 3)'
-        patience=30 wait_until gets /admin/assignment-plan '.balancer.state == "balanced" and (.balancer.nodes | map(.replicas)) == [1, 1, 1]'
+        wait_until gets /admin/assignment-plan '.balancer.state == "balanced" and (.balancer.nodes | map(.replicas)) == [1, 1, 1]'
         gets /admin/balance '.replace_after_ms == 600000 and .moves == [] and .nodes[0].rack == null'
 
         curl -sN --noproxy '*' -m 120 "$url/topics/orders/partitions/0/stream?offset=0" >events 3>&- &
@@ -76,17 +76,17 @@ produce() { # FIRST LAST
         cluster_kill "$leader"
         produce 101 200
         gets '/topics/orders/partitions/0/consume?limit=1000' '[.messages[].value | tonumber] == [range(1; 201)]'
-        patience=30 wait_until grep -q '"offset":199' events
+        wait_until grep -q '"offset":199' events
         sed -n 's/^data: //p' events | jq -r .value | cmp - <(seq 200)
 
-        patience=30 wait_until gets /topics/orders/partitions/0 ".leader != $leader and .in_sync - [$leader] == .in_sync and (.in_sync | length) == 2"
-        patience=30 wait_until gets /cluster/status ".status == \"degraded\" and [.nodes[] | select(.up | not).id] == [$leader]"
+        wait_until gets /topics/orders/partitions/0 ".leader != $leader and .in_sync - [$leader] == .in_sync and (.in_sync | length) == 2"
+        wait_until gets /cluster/status ".status == \"degraded\" and [.nodes[] | select(.up | not).id] == [$leader]"
         for _ in 1 2; do
-                patience=30 wait_until gets /health '.status == "ok"'
+                wait_until gets /health '.status == "ok"'
         done
 
         cluster_kill "$(cluster_live | head -n 1)"
-        patience=30 wait_until eval 'http GET /health; problem 503 "no leader" 2>/dev/null'
+        wait_until eval 'http GET /health; problem 503 "no leader" 2>/dev/null'
 }
 
 @test "the gateway goes on when the only node that it was given hangs" {
@@ -94,10 +94,10 @@ produce() { # FIRST LAST
         DRMQ_BROKERS=$(cluster_address 1) start_gateway --timeout 2s
         wait_until grep "$(cluster_address 3)" "$BATS_FILE_TMPDIR/gateway/log"
         cluster_pause 1
-        patience=30 wait_until produce 1 1
-        patience=30 wait_until gets /topics/orders/partitions/0/consume '.messages[0].value == "1"'
-        patience=30 wait_until gets /cluster/status '.reported_by != 1'
-        patience=30 wait_until gets /health '.status == "ok"'
+        wait_until produce 1 1
+        wait_until gets /topics/orders/partitions/0/consume '.messages[0].value == "1"'
+        wait_until gets /cluster/status '.reported_by != 1'
+        wait_until gets /health '.status == "ok"'
 }
 
 @test "the plan shows a move that cannot finish yet" {
@@ -108,7 +108,7 @@ produce() { # FIRST LAST
         spare=$(jq '[1, 2, 3] - .shards[2].replicas | .[0]' "$reply")
         cluster_kill "$spare"
         drmqctl shards alter 2 --replicas 3
-        patience=30 wait_until gets /admin/assignment-plan ".moves == [{shard: 2, add: [$spare], remove: []}]"
+        wait_until gets /admin/assignment-plan ".moves == [{shard: 2, add: [$spare], remove: []}]"
 }
 
 @test "the gateway starts before its broker, and reports that it is missing" {

@@ -77,8 +77,8 @@ owns() { beat "$1" && replies 200 "(.assignment | length) == $2" 2>/dev/null; }
 
         register c1 4000
         register c2
-        patience=30 wait_until both
-        patience=30 wait_until owns c2 4
+        wait_until both
+        wait_until owns c2 4
         beat c1
         problem 404
 }
@@ -144,13 +144,13 @@ owns() { beat "$1" && replies 200 "(.assignment | length) == $2" 2>/dev/null; }
 
         node=$(cluster_leader 0)
         cluster_kill "$node" KILL
-        patience=60 wait_until owns c1 2
+        wait_until owns c1 2
         [ "$body" = "$before" ]
         owns c2 0
 
         for node in $(cluster_live); do cluster_kill "$node" TERM; done
         for node in 1 2 3; do cluster_node_start "$node"; done
-        patience=60 wait_until owns c1 2
+        wait_until owns c1 2
         [ "$body" = "$before" ]
         beat c1 "$(field .generation)"
         owns c2 2
@@ -170,7 +170,7 @@ owns() { beat "$1" && replies 200 "(.assignment | length) == $2" 2>/dev/null; }
                         --exec "echo \$DRMQ_KEY \$(cat) >>'$log'" 3>&- &
                 pids+=($!)
         done
-        patience=30 wait_until has_lines "$log" 10
+        wait_until has_lines "$log" 10
         cluster_kill "$(cluster_leader 0)" KILL
         for pid in "${pids[@]}"; do wait "$pid"; done
         [ "$(wc -l <"$log")" = 200 ]
@@ -201,14 +201,15 @@ owns() { beat "$1" && replies 200 "(.assignment | length) == $2" 2>/dev/null; }
         drmqctl topics create "$topic.probe" --cleanup acked --with "$topic"
         drmq-send "$topic.probe" x
         drmqctl groups commit fast "$topic.probe" 1
-        patience=30 wait_until has_messages "$topic.probe" 0
+        wait_until has_messages "$topic.probe" 0
         has_messages "$topic" 3
 
         commit 0 2 c1
-        patience=30 wait_until has_messages "$topic" 1
+        wait_until has_messages "$topic" 1
 }
 
 @test "any name of a group can be used in the path or in the query" {
+        use_real_jq
         drmq-send "$topic" --partition 0 one
         for name in shop/billing /a//b/ a/settings "../topics/$topic" 'a%2Fb' 'a?b/#c &d+é' . .. '*'; do
                 escaped=$(jq -rn --arg name "$name" '$name | @uri | gsub("[.]"; "%2E")')

@@ -26,7 +26,7 @@ start_gateway_as() {
         drmq-gateway -b "${DRMQ_BROKERS:?}" --listen 127.0.0.1:0 "$@" >>"$dir/log" 2>&1 </dev/null 3>&- &
         echo $! >"$dir/pid"
         disown
-        patience=20 wait_until grep -q 'Listening on http' "$dir/log" || {
+        wait_until grep -q 'Listening on http' "$dir/log" || {
                 cat "$dir/log" >&2
                 return 124
         }
@@ -96,7 +96,7 @@ has_requests() {
 # start_nginx NAME: serves the location block on standard input, and sets $proxy to its URL.
 start_nginx() {
         local dir=$BATS_FILE_TMPDIR/$1 port
-        port=$(perl -MIO::Socket::INET -e 'print IO::Socket::INET->new(Listen => 1, LocalAddr => "127.0.0.1")->sockport')
+        port=$(cluster_ports 1)
 
         mkdir "$dir"
         {

@@ -10,8 +10,6 @@ setup_file() { start_drmqd && start_gateway; }
 teardown_file() { stop_gateway && stop_drmqd; }
 
 # shellcheck disable=SC2034 # for wait_until
-setup() { patience=30; }
-
 # Creates a topic with one message, and a work queue and a committed offset that have finished it.
 begin() { # TOPIC [OPTION OF topics create]...
         drmqctl topics create "$@"

@@ -87,7 +87,7 @@ is_healthy() { http GET /health && replies 200; }
                 read -r -t 20 line <&"$socket"
                 [[ $line == *' 200 '* ]]
         done
-        patience=20 wait_until has_requests 0
+        wait_until has_requests 0
 }
 
 @test "connections over the limit get a problem" {
@@ -128,7 +128,7 @@ is_healthy() { http GET /health && replies 200; }
                         "$produce" "$size" "$size" ''
                 sockets+=("$socket")
         done
-        wait_until has_requests 11 || true
+        wait_within 10 has_requests 11 || true
         kill -CONT "$(cat "$(drmqd_dir)/pid")"
         for socket in "${sockets[@]}"; do
                 timeout 20 head -n 1 <&"$socket" | cut -d ' ' -f 2
@@ -177,7 +177,7 @@ END
         poll=$socket
         kill -STOP "$(cat "$(drmqd_dir)/pid")"
         send_raw 'POST %s HTTP/1.0\r\nContent-Length: 11\r\n\r\n{"value":2}' "$produce"
-        wait_until has_requests 3 || true
+        wait_within 10 has_requests 3 || true
         kill "$(cat "$BATS_FILE_TMPDIR/gateway/pid")"
         timeout 10 cat <&"$stream" >stream || true
         kill -CONT "$(cat "$(drmqd_dir)/pid")"
@@ -201,7 +201,7 @@ END
         # The stopped node keeps the receive, and with it the gateway, until the late request has been sent.
         kill -STOP "$(cat "$(drmqd_dir)/pid")"
         kill "$(cat "$BATS_FILE_TMPDIR/gateway/pid")"
-        wait_until eval '! curl -s --noproxy "*" -o /dev/null "$url/openapi.json"' || true
+        wait_within 10 eval '! curl -s --noproxy "*" -o /dev/null "$url/openapi.json"' || true
         printf '{"value":2}' >&"$socket"
         kill -CONT "$(cat "$(drmqd_dir)/pid")"
 

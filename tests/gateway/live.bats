@@ -8,7 +8,7 @@ load ../lib/tls
 
 setup_file() {
         cluster_setup
-        export cluster patience=30
+        export cluster
         cluster_start 3
         start_gateway --client-timeout 2s
 }

@@ -219,7 +219,7 @@ has_expired() {
                 undef $/;
                 print scalar(grep { <$_> =~ /hello/ } @s)' "${url#http://}" "$partition/consume?offset=0&wait=1min" >out 3>&- &
         reader=$!
-        wait_until has_requests 600
+        wait_within 10 has_requests 600
         http GET "/topics/$topic"
         replies 200
         http POST "$produce" -d '{"value":"hello"}'

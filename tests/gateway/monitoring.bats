@@ -48,7 +48,7 @@ start_prometheus() {
         "$PROMETHEUS" --config.file="$dir/prometheus.yml" --storage.tsdb.path="$dir/data" \
                 --web.listen-address=127.0.0.1:0 >"$dir/log" 2>&1 3>&- &
         pids+=($!)
-        patience=60 wait_until grep -q 'Server is ready' "$dir/log"
+        wait_until grep -q 'Server is ready' "$dir/log"
         api=http://$(sed -n 's/.*Listening on.* address=\(127\.0\.0\.1:[0-9]*\).*/\1/p' "$dir/log")/api/v1
 }
 
@@ -156,7 +156,7 @@ has_alert() { has_result "ALERTS{$1}" 2>/dev/null; }
         pids+=($!)
 
         # Rates need a sample from before the event.
-        patience=60 wait_until has_result 'count(drmq_build_info) == 3' 2>/dev/null
+        wait_until has_result 'count(drmq_build_info) == 3' 2>/dev/null
         run ! drmqctl topics create orders
         cluster_until 60 has_result 'sum(rate(drmq_errors_total[5m])) > 0 and sum(rate(drmq_checkpoint_seconds_count[5m])) > 0 and
                 sum(rate(drmq_fetch_seconds_count[5m])) > 0 and sum(rate(drmq_produce_seconds_count[5m])) > 0 and

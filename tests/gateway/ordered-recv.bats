@@ -33,13 +33,13 @@ send_keyed() { # FIRST LAST
         member a -P 2 --exec 'echo "$DRMQ_KEY $(cat)" >>log'
         wait_until has_lines log 1
         member b -P 2 --exec 'echo "$DRMQ_KEY $(cat)" >>log; echo'
-        patience=30 wait_until described '[.member_list[].partitions] == [2, 2]'
+        wait_until described '[.member_list[].partitions] == [2, 2]'
         send_keyed 101 200
-        patience=30 wait_until test -s b
+        wait_until test -s b
         kill "${pids[1]}"
         wait "${pids[1]}"
         send_keyed 201 240
-        patience=30 wait_until described '.lag == 0 and [.member_list[].partitions] == [4]'
+        wait_until described '.lag == 0 and [.member_list[].partitions] == [4]'
         [ "$(wc -l <log)" = 240 ]
         awk '$2 <= last[$1] { exit 1 } { last[$1] = $2 }' log
 }
@@ -58,14 +58,14 @@ send_keyed() { # FIRST LAST
         member b --lease 4s
         wait_until described '.members == 2 and any(.positions[]; .revoked)'
         kill -KILL "${pids[1]}"
-        patience=20 wait_until described '[.member_list[].partitions] == [2]'
+        wait_until described '[.member_list[].partitions] == [2]'
         expelled=$(drmqctl metrics | awk '$1 == "drmq_ordered_expelled_total" { print $2 }')
         [ "$expelled" -ge 1 ]
         [ ! -s b ]
 
         member c
         kill -KILL "${pids[0]}"
-        patience=20 wait_until has_lines c 2
+        wait_until has_lines c 2
 }
 
 @test "a failure blocks only its partition; --tries gives up, and status 100 skips" {
@@ -116,7 +116,7 @@ send_keyed() { # FIRST LAST
         run_timeout drmqctl groups reset "$group" "$topic" --to end --yes
         expect 1
         drmq-send "$topic" x
-        patience=30 wait_until described '.lag == 0 and .positions[0].position == 1'
+        wait_until described '.lag == 0 and .positions[0].position == 1'
         run_timeout drmq-recv "$topic" -g "$group" -e
         expect 1
         says 'as an ordered group'

@@ -5,6 +5,7 @@
 # shellcheck disable=SC2154 # http() sets $reply
 
 load gateway
+use_real_jq
 
 setup_file() { start_drmqd && start_gateway && drmqctl groups alter g --breaker off; }
 teardown_file() { stop_gateway && stop_drmqd; }

@@ -7,8 +7,6 @@
 load gateway
 load ../lib/access
 
-patience=60
-
 setup_file() { start_drmqd; }
 teardown_file() { stop_drmqd; }
 setup() {

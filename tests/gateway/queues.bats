@@ -197,7 +197,7 @@ take() {
                 curl -sS --noproxy '*' -m 60 -d '{"wait_ms":60000}' "$url$queue/receive" >"$BATS_TEST_TMPDIR/poll$i" 3>&- &
                 pids+=($!)
         done
-        patience=30 wait_until members_are 24
+        wait_until members_are 24
         state_is 0 not-there
 
         kill "${pids[@]:2}"

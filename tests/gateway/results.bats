@@ -7,8 +7,6 @@ load gateway
 load ../lib/access
 export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 
-patience=60
-
 setup_file() { start_drmqd && start_gateway; }
 teardown_file() { stop_gateway && stop_drmqd; }
 setup() {

@@ -78,7 +78,7 @@ with_token() { drmqctl --token-file <(echo "$1") "${@:2}"; }
                 for text in $first two one two; do
                         message=${message/one/$text} send 3>&- &
                         pids+=($!)
-                        patience=3 wait_until has_requests ${#pids[@]} || true
+                        wait_within 3 has_requests ${#pids[@]} || true
                 done
                 kill -CONT "$node"
                 wait "${pids[@]}"

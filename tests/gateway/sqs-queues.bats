@@ -25,7 +25,6 @@ setup() {
         q=q$BATS_TEST_NUMBER
         arn=arn:aws:sqs:us-east-1:000000000000
         token=
-        patience=60
         cd "$BATS_TEST_TMPDIR" || return
 }
 

@@ -34,7 +34,7 @@ send() { http POST "/topics/$topic/produce" -H 'Idempotency-Key: k' -d "$(jq -cn
 
         a drmqctl topics create "$topic" --partitions 6
         follow
-        patience=30 wait_until grep -q 'Caught up' log
+        wait_until grep -q 'Caught up' log
         send
         replies 200
         first=$body

@@ -133,7 +133,7 @@ END
         problem 400 'not gzip'
         http POST "$ingest" -H 'Content-Encoding: br' -d x
         problem 415
-        wait_until is_buffering_nothing
+        wait_within 10 is_buffering_nothing
 }
 
 is_buffering_nothing() { [ "$(metric buffered_bytes)" = 0 ]; }

@@ -51,7 +51,7 @@ stop() {
 
 # eventually COMMAND... waits until the command succeeds. It fails at once if a program has exited.
 eventually() {
-        local deadline=$((SECONDS + limit)) name
+        local deadline=$((SECONDS + limit * time_factor)) name
 
         until "$@" >attempt 2>&1; do
                 for name in "${!programs[@]}"; do

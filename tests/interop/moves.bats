@@ -17,6 +17,7 @@ setup() {
 teardown() { moves_teardown; }
 
 @test "the Java clients notice nothing" {
+        use_real_jq
         local topics=(classic consumer share) topic n
 
         drmqctl topics create "${topics[@]}" --partitions 3

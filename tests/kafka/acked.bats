@@ -9,7 +9,6 @@ load ../lib/drmq
 load kafka
 export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 topic=t$BATS_TEST_NUMBER
-export patience=60
 
 setup_file() { start_kafka_node; }
 teardown_file() { stop_drmqd; }

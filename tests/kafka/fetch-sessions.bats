@@ -6,7 +6,6 @@
 
 load ../lib/drmq
 load kafka
-export patience=60
 
 setup() {
         cd "$BATS_TEST_TMPDIR" || return

@@ -21,7 +21,7 @@ import time
 from confluent_kafka import Consumer, TopicPartition
 
 from failover import report
-from waiting import until
+from waiting import TIME_FACTOR, until
 
 PARTITIONS = 3
 WINDOW = 2000  # A producer is given at most this many messages more than its consumer has received.
@@ -124,7 +124,7 @@ def wait_for(condition, complaint):
 
 
 def load():
-    rounds, deadline = 0, time.monotonic() + TIMEOUT
+    rounds, deadline = 0, time.monotonic() + TIMEOUT * TIME_FACTOR
     while not os.path.exists(f"{directory}/stop"):
         time.sleep(0.02)
         for c in clients:
@@ -134,7 +134,7 @@ def load():
         if time.monotonic() > deadline:
             raise TimeoutError(f"No progress: {behind}")
         if not behind:
-            rounds, deadline = rounds + 1, time.monotonic() + TIMEOUT
+            rounds, deadline = rounds + 1, time.monotonic() + TIMEOUT * TIME_FACTOR
             report(f"{directory}/rounds", rounds)
             for c in clients:
                 c.goal = c.sent

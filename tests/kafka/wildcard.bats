@@ -24,7 +24,7 @@ start_node() { # ADDRESS ENV-ARGUMENT...
         env "${@:2}" nsenter --net="/run/netns/$CLUSTER_NET-1" drmqd --data-dir "$BATS_TEST_TMPDIR/data" --listen "$1" \
                 --listen "unix:$BATS_TEST_TMPDIR/socket" --set "node.address_file=$BATS_TEST_TMPDIR/nodes" </dev/null 3>&- &
         node=$!
-        patience=60 wait_until drmqctl -b "unix:$BATS_TEST_TMPDIR/socket" leader
+        wait_until drmqctl -b "unix:$BATS_TEST_TMPDIR/socket" leader
 }
 
 is_given() { # NAMESPACE BOOTSTRAP ADDRESS

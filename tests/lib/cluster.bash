@@ -20,7 +20,7 @@
 #             cluster_wait_healthy
 #     }
 #
-# Daemons are signalled by their pids alone. What waits is bounded, and looks every 20 ms.
+# Daemons are signalled by their pids alone. Every wait is bounded.
 #
 # "Not what was acknowledged" is said where something is lost, doubled or out of order, "Not one cluster" where nodes that
 # were to be one are several, and neither elsewhere: that is no matter of time, and .ci/run forgives it to nobody.
@@ -75,12 +75,8 @@ cluster_ask() {
         export DRMQ_BROKERS
 }
 
-# cluster_ports N — so many ports that nobody has at the moment; somebody may take one before a daemon does.
-cluster_ports() {
-        perl -MIO::Socket::INET -e '
-                my @s = map { IO::Socket::INET->new(Listen => 1, LocalAddr => "127.0.0.1") or die } 1 .. shift;
-                print $_->sockport, "\n" for @s' "$1"
-}
+# cluster_ports COUNT: prints ports that no other test is given.
+cluster_ports() { "${BASH_SOURCE[0]%/*}/free-ports.pl" "$1"; }
 
 # The port of a node, where it has none yet.
 cluster_add_node() { # NODE
@@ -119,22 +115,6 @@ cluster_peers_of() {
 
 # cluster_start N [OPTION]... — nodes 1 to N, which found a cluster; returns when it is healthy. Sets DRMQ_BROKERS to all.
 cluster_start() {
-        local n=$1 attempt failure
-        shift
-
-        # A port that was free may be taken by the time that it is bound.
-        for ((attempt = 0; attempt < 3; attempt++)); do
-                cluster_found "$n" "$@" && return
-                failure=$?
-                grep -q 'Address already in use' "$cluster"/*/log || break
-                cluster_teardown
-                rm -rf "${cluster:?}"/[0-9]*
-        done
-        cluster_show >&2
-        return "$failure"
-}
-
-cluster_found() {
         local n=$1 i ports birth
         shift
 
@@ -289,7 +269,7 @@ cluster_follower() { # SHARD
 
 # cluster_until SECONDS COMMAND... — until it succeeds.
 cluster_until() {
-        local deadline=$((SECONDS + $1)) n_tries=0
+        local deadline=$((SECONDS + $1 * time_factor)) n_tries=0
         shift
 
         until "$@" >"$cluster/until" 2>&1; do
@@ -298,8 +278,7 @@ cluster_until() {
                         cluster_show >&2
                         missed_deadline "$*" || return
                 }
-                # A long wait must not occupy a core.
-                read -r -t "0.$((n_tries++ < 5 ? 0 : 1))2" _ <>"$BATS_FILE_TMPDIR/pause" || true
+                pause $((n_tries += 2))
         done
 }
 

@@ -7,12 +7,10 @@
 # The load is `drmq-send --offsets` of ascending numbers into one partition: the k-th line of its output says that number
 # k is acknowledged, so the log must begin with 1..k, each once.
 
-# shellcheck source=tests/lib/trace.bash
-. "${BASH_SOURCE[0]%/*}/trace.bash"
+# shellcheck source=tests/lib/suite.bash
+. "${BASH_SOURCE[0]%/*}/suite.bash"
 # shellcheck source=tests/lib/sender.bash
 . "${BASH_SOURCE[0]%/*}/sender.bash"
-# shellcheck source=tests/lib/waiting.bash
-. "${BASH_SOURCE[0]%/*}/waiting.bash"
 
 topic=numbers
 

@@ -12,10 +12,8 @@
 #     teardown_file() { stop_drmqd; }
 
 bats_require_minimum_version 1.5.0
-# shellcheck source=tests/lib/trace.bash
-. "${BASH_SOURCE[0]%/*}/trace.bash"
-# shellcheck source=tests/lib/waiting.bash
-. "${BASH_SOURCE[0]%/*}/waiting.bash"
+# shellcheck source=tests/lib/suite.bash
+. "${BASH_SOURCE[0]%/*}/suite.bash"
 
 # Where a daemon of this suite has its files: $1 tells several apart.
 drmqd_dir() {
@@ -25,7 +23,7 @@ drmqd_dir() {
 # start_drmqd_as NAME [OPTION]... — starts a daemon and waits until it serves. Its pid, log and addresses are files in its
 # folder.
 start_drmqd_as() {
-        local name=$1 dir deadline=$((SECONDS + 20))
+        local name=$1 dir deadline=$((SECONDS + 20 * time_factor))
         shift
         dir=$(drmqd_dir "$name")
 
@@ -92,17 +90,14 @@ skip_where_it_lacks() {
         [ ! -e "$BATS_FILE_TMPDIR/lacks" ] || skip "$(cat "$BATS_FILE_TMPDIR/lacks")"
 }
 
-# What a test waits with between two looks.
-# pause [TRIES] waits a moment. The moment grows with the number of tries, so that a long wait does not occupy a core.
-# shellcheck disable=SC2120 # the argument is optional
-pause() {
-        [ -p "$BATS_FILE_TMPDIR/pause" ] || mkfifo "$BATS_FILE_TMPDIR/pause"
-        read -r -t "0.0$((${1:-0} < 5 ? 2 : ${1:-0} < 15 ? 5 : 99))" _ <>"$BATS_FILE_TMPDIR/pause" || true
-}
+# wait_until COMMAND...: repeats the command until it succeeds, for a minute at most.
+wait_until() { wait_within 60 "$@"; }
 
-# wait_until COMMAND... — until it succeeds, 10 seconds at most, or $patience.
-wait_until() {
-        local deadline=$((SECONDS + ${patience:-10})) n_tries=0
+# wait_within SECONDS COMMAND...: for a state that must come sooner than a timer of the product would bring it, or that
+# takes longer than a minute even on an idle machine.
+wait_within() {
+        local deadline=$((SECONDS + $1 * time_factor)) n_tries=0
+        shift
 
         until "$@"; do
                 [ "$SECONDS" -lt "$deadline" ] || missed_deadline "$*" || return
@@ -116,7 +111,7 @@ has_lines() { # FILE N
 
 # run_timeout COMMAND... — as `run --separate-stderr`, and no tool hangs a suite.
 run_timeout() {
-        local deadline=$((SECONDS + 30))
+        local deadline=$((SECONDS + 30 * time_factor))
 
         run --separate-stderr timeout --kill-after=5 30 "$@"
         # shellcheck disable=SC2154 # bats sets it

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # A real OpenID Connect provider (node's oidc-provider) on loopback. Load lib/drmq first.
+# `make build/oidc-provider/installed` installs it.
 #
 # Its access tokens are JWTs for the audience "drmq", with the claims sub, preferred_username, email and groups. Each user is
 # also a client for the client credentials grant at $ISSUER/token, with the secret "secret-of-NAME". The public client
@@ -11,23 +12,15 @@ provider_dir() { echo "$BATS_FILE_TMPDIR/provider"; }
 
 # Exports $ISSUER. After stop_provider, it starts with the same address, users and keys. With $OIDC_CERT and $OIDC_KEY, it serves HTTPS.
 start_provider() {
-        local here dir installed
+        local here dir
         here=$(dirname "${BASH_SOURCE[0]}")/oidc dir=$(provider_dir)
-        installed=$here/../../../build/oidc-provider
 
-        mkdir -p "$dir" "$installed"
-        (
-                flock 9
-                cmp -s "$here/package-lock.json" "$installed/installed" && exit
-                cp "$here"/{.npmrc,package.json,package-lock.json} "$installed"
-                cd "$installed" && npm ci --silent && cp package-lock.json installed
-        ) 9>"$installed/lock" || return
-
+        mkdir -p "$dir"
         rm -f "$dir/issuer"
         node "$here/provider.mjs" "$dir" >>"$dir/log" 2>&1 </dev/null 3>&- &
         echo $! >"$dir/pid"
         disown
-        patience=60 wait_until test -e "$dir/issuer" || { cat "$dir/log" >&2 && return 124; }
+        wait_until test -e "$dir/issuer" || { cat "$dir/log" >&2 && return 124; }
         ISSUER=$(<"$dir/issuer")
         export ISSUER
 }

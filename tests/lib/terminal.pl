@@ -9,7 +9,7 @@
 #     hang up          close the terminal
 #     touch FILE       for who writes these lines, and waits for something to have been seen
 #     end STATUS       wait for its end
-# Each waits 10 seconds at most, or $patience. What was shown is printed where one fails, and with $TRANSCRIPT always.
+# Each waits a minute at most, times $DRMQ_TIME_FACTOR. What was shown is printed where one fails, and with $TRANSCRIPT always.
 # Nothing but perl's own modules: the ioctls are those of Linux.
 use strict;
 use warnings;
@@ -20,7 +20,7 @@ use Time::HiRes qw(time);
 use constant { TIOCGPTN => 0x80045430, TIOCSPTLCK => 0x40045431, TIOCSWINSZ => 0x5414, TIOCSCTTY => 0x540e };
 use constant MISSED_DEADLINE => 124; # see tests/runner/README.md
 
-my $patience = $ENV{patience} // 10;
+my $patience = 60 * ($ENV{DRMQ_TIME_FACTOR} // 1);
 my ($shown, $seen, $pending) = ('', 0, '');
 
 sysopen(my $master, '/dev/ptmx', O_RDWR | O_NOCTTY) or die "/dev/ptmx: $!\n";

@@ -307,11 +307,12 @@ static _noreturn_ void run_child(const struct test_case *t) {
 }
 
 static unsigned timeout_of(const struct test_case *t) {
-        const char *e = getenv("DRMQ_TEST_TIMEOUT");
+        const char *e = getenv("DRMQ_TEST_TIMEOUT"), *factor = getenv("DRMQ_TIME_FACTOR");
+        const unsigned seconds = t->timeout_sec > 0 ? t->timeout_sec : TEST_TIMEOUT_SEC_DEFAULT;
 
         if (e && *e)
                 return (unsigned) atoi(e);
-        return t->timeout_sec > 0 ? t->timeout_sec : TEST_TIMEOUT_SEC_DEFAULT;
+        return factor && *factor ? seconds * (unsigned) atoi(factor) : seconds;
 }
 
 /* Waits for the child to end. Return: whether it did in time; else it is dead now, with all it

@@ -20,8 +20,8 @@
  *   - it takes longer than its timeout: its whole process group is killed.
  *
  * `build/…/test-x NAME` runs that case only. DRMQ_TEST_TIMEOUT=SECONDS in the environment replaces
- * the timeout of all cases (0: none, for a debugger). The program exits 0 when all passed, 1 when
- * one failed, 2 when NAME is unknown.
+ * the timeout of all cases (0: none, for a debugger); otherwise DRMQ_TIME_FACTOR multiplies it. The
+ * program exits 0 when all passed, 1 when one failed, 2 when NAME is unknown.
  *
  * The body of a case that a failed ASSERT left is not cleaned up: its process is gone at once.
  */

@@ -11,7 +11,7 @@
 # ERR trap does not see: an `exit`, or a `return` or an && list that ends the case. Bash reports line 1 for the EXIT trap.
 bats_debug_trap() {
         BATS_DEBUG_LAST_STACK_TRACE=()
-        trap 'case $LINENO$BASH_SOURCE in 1/* | */bats-core/* | */trace.bash) ;; *) latest_frame="$LINENO ${FUNCNAME-} $BASH_SOURCE" ;; esac' DEBUG
+        trap 'case $LINENO$BASH_SOURCE in 1/* | */bats-core/* | */trace.bash | */suite.bash) ;; *) latest_frame="$LINENO ${FUNCNAME-} $BASH_SOURCE" ;; esac' DEBUG
 }
 
 bats_error_trap() {

@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """matrix.py [WAY_OUT]...: see README.md."""
 import sys
-import tempfile
 import traceback
 from pathlib import Path
 
@@ -10,6 +9,7 @@ sys.path.append(str(Path(__file__).resolve().parent.parent / "kafka"))
 
 from kinds import DAY_MS, KINDS  # noqa: E402
 from node import Node  # noqa: E402
+from waiting import directory_with_logs, show_logs  # noqa: E402
 from ways_in import WAYS_IN  # noqa: E402
 from ways_out import WAYS_OUT  # noqa: E402
 
@@ -45,7 +45,7 @@ def problems(node, read):
 def main(names):
     failed = False
     print(f"1..{len(names)}")
-    with tempfile.TemporaryDirectory() as directory, Node(Path(directory)).running() as node:
+    with directory_with_logs() as directory, Node(Path(directory)).running() as node:
         for topic, send in WAYS_IN.items():
             node.run("drmqctl", "topics", "create", topic)
             for kind, m in KINDS.items():
@@ -57,6 +57,8 @@ def main(names):
             failed |= bool(found)
             print(*(f"# {line}\n" for line in found.splitlines()), "not " * bool(found), f"ok {number} - out by {name}",
                   sep="", flush=True)
+        if failed:
+            show_logs(directory)
     return int(failed)
 
 

@@ -7,8 +7,6 @@
 load ../gateway/gateway
 load ../lib/access
 
-patience=60
-
 setup() {
         cd "$BATS_TEST_TMPDIR" || return
         queue='jobs'

@@ -36,12 +36,12 @@ teardown() {
 @test "new topics, partitions, settings and purges are picked up" {
         a drmq-send "$topic" one two
         follow
-        patience=30 wait_until is_copied
+        wait_until is_copied
         a drmqctl topics alter "$topic" --partitions 2 --retention 5d
         a drmq-send "$topic" --partition 1 three
         a drmq-send "$topic-new" four
-        patience=30 wait_until is_copied
-        patience=30 wait_until is_copied "$topic-new"
+        wait_until is_copied
+        wait_until is_copied "$topic-new"
         b drmqctl topics describe "$topic" --table | grep -i retention | grep -q 5d
         kill "$follower"
         wait "$follower"
@@ -114,7 +114,7 @@ has_settings() { [ "$(settings a)" = "$(settings b)" ]; }
         expect 1
         says "Group $topic differs: it has other settings"
         follow
-        patience=30 wait_until has_settings
+        wait_until has_settings
         a drmqctl groups alter "$topic" --backoff default
         b drmqctl mirrors promote "$topic"
         has_settings
@@ -126,9 +126,9 @@ has_settings() { [ "$(settings a)" = "$(settings b)" ]; }
         local terminal=(perl "$BATS_TEST_DIRNAME/../lib/terminal.pl" drmq-mirror --from "drmq://$A" -b "$B" --topics "$topic")
 
         a drmq-send "$topic" 1 2 3
-        printf '%s\n' 'see 3 messages, [^\n]*, lag 0' 'signal INT' 'end 0' | patience=30 "${terminal[@]}"
+        printf '%s\n' 'see 3 messages, [^\n]*, lag 0' 'signal INT' 'end 0' | "${terminal[@]}"
         a drmq-send "$topic" 4 5
-        printf '%s\n' 'see \[#{20}\] 100% 2 messages' 'end 0' | patience=30 "${terminal[@]}" -e
+        printf '%s\n' 'see \[#{20}\] 100% 2 messages' 'end 0' | "${terminal[@]}" -e
 }
 
 @test "--check finds missing messages, missing offsets and other messages" {
@@ -189,14 +189,14 @@ holds() { "$1" drmqctl clean >/dev/null && [ "$("$1" drmq-recv "$topic" -e -f '%
         a drmq-send "$topic" -K : x:1 y:1 z:1
         mirror -e
         a drmq-send "$topic" -K : y:2 y:3
-        patience=30 wait_until holds a 'x z y'
+        wait_until holds a 'x z y'
         mirror -e
         expect 0
         mirror --check
         expect 0
         a drmq-send "$topic" --tombstone x
         a drmq-send "$topic" -K : w:1
-        patience=30 wait_until holds a 'z y w'
+        wait_until holds a 'z y w'
         mirror -e
         expect 7
         says 'may have removed a tombstone'

@@ -26,7 +26,7 @@ has_ready() { [ "$(b drmqctl jobs list billing "$topic$1" --state ready | wc -l)
         wait_until shows -deleted '.group == "billing" and .messages == 3'
         a drmq-recv "$topic-served" -g billing -n 1
         a drmqctl groups delete billing "$topic-deleted" --yes
-        patience=60 wait_until shows -deleted '.group == null and .messages == 0'
+        wait_until shows -deleted '.group == null and .messages == 0'
         b drmqctl mirrors promote "$topic*"
         wait_until has_ready '' 3
         has_ready -served 2

@@ -26,7 +26,7 @@ teardown() {
 
 target_end() { b drmqctl topics describe "$topic" --json | jq '.partitions[0].next_offset'; }
 has_passed() { [ "$(target_end)" -gt "$1" ] 2>/dev/null; }
-keeps_copying() { patience=60 wait_until has_passed $(($(target_end) + 500)); }
+keeps_copying() { wait_until has_passed $(($(target_end) + 500)); }
 kill_leader() { cluster_kill "$(cluster_leader "$(drmqctl topics describe "$topic" --json | jq '.partitions[0].shard')")"; }
 
 @test "nothing is lost or doubled when the mirrors and the leaders of both sides are killed" {
@@ -40,7 +40,7 @@ kill_leader() { cluster_kill "$(cluster_leader "$(drmqctl topics describe "$topi
         cluster_load_start "$topic" --rate 5000/s
         follow
         follow
-        patience=60 wait_until has_passed 0
+        wait_until has_passed 0
         keeps_copying
 
         stop_followers

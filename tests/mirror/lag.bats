@@ -9,8 +9,6 @@ load ../lib/cluster
 load ../lib/mirror
 load ../lib/transactions
 
-patience=90
-
 # The mirror's fetches and appends wait for the seconds in the files "fetch" and "append".
 setup() {
         local ports

@@ -6,8 +6,6 @@
 load ../lib/drmq
 load ../lib/cluster
 
-patience=40
-
 setup() {
         cd "$BATS_TEST_TMPDIR" || return
         mkdir tmp

@@ -51,12 +51,12 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
 @test "a forced promotion fences a running mirror" {
         a drmq-send "$topic" 1
         follow
-        patience=30 wait_until is_copied
+        wait_until is_copied
         kill -STOP "$follower"
         a drmq-send "$topic" 2
         b drmqctl mirrors promote "$topic" --force
         kill -CONT "$follower"
-        patience=30 wait_until grep -q 'was promoted' log
+        wait_until grep -q 'was promoted' log
         [ "$(b drmq-recv "$topic" -e)" = 1 ]
 }
 
@@ -114,12 +114,12 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         start_drmqd_as small --set log.segment_size=1M --set log.reserve=4M
         a drmq-send "$topic" 1
         follow
-        patience=30 wait_until is_copied
+        wait_until is_copied
         run ! dd if=/dev/zero of="$disk/filler" bs=1M
         seq -f '%0100000g' 50 | a drmq-send "$topic"
-        patience=60 wait_until grep -qiE 'Cannot append.*(disk|space)' log
+        wait_until grep -qiE 'Cannot append.*(disk|space)' log
         rm "$disk/filler"
-        patience=60 wait_until is_copied
+        wait_until is_copied
 }
 
 @test "--no-hold frees a target that is full of jobs that the source has finished" {
@@ -132,9 +132,9 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         a drmqctl topics create "$topic" --partitions 1 --cleanup acked --group g
         seq -f '%0100000g' 400 | a drmq-send "$topic" --compress none
         follow
-        patience=60 wait_until grep -q 'Cannot append.*--no-hold' log
+        wait_until grep -q 'Cannot append.*--no-hold' log
         a drmq-recv "$topic" -g g -e -f ''
-        patience=60 wait_until is_empty
+        wait_until is_empty
         seq -f '%0100000g' 50 | a drmq-send "$topic" --compress none
         stop_followers
         mirror -e --no-hold
@@ -218,14 +218,14 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         send_both first
         follow
         for side in a b; do
-                patience=30 wait_until has_all
+                wait_until has_all
                 shard=$(shard_of "$side" 1)
                 "$side" drmqctl shards split "$shard" "$topic:1"
                 send_both "during-$side"
-                patience=60 wait_until has_moved "$side" 1 "$shard"
+                wait_until has_moved "$side" 1 "$shard"
                 send_both "after-$side"
         done
-        patience=60 wait_until has_all
+        wait_until has_all
         [ "$(b drmq-recv "$topic" -e | wc -l)" = 1000 ]
         run ! grep 'rejects' log
 }

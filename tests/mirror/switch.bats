@@ -20,7 +20,6 @@ setup_file() {
 teardown_file() { stop_sides; }
 setup() {
         cd "$BATS_TEST_TMPDIR"
-        patience=60
 }
 teardown() {
         end_transaction KILL
@@ -179,7 +178,7 @@ views_agree() { diff -U 5 -F ^== <(view a 2>&1) <(view b 2>&1) >views.diff; }
                 kill -CONT "$follower"
                 b drmqctl mirrors promote "$topic*"
                 stop_followers
-                patience=90 wait_until views_agree || { cat views.diff && return 124; }
+                wait_within 90 views_agree || { cat views.diff && return 124; }
                 stop_drmqd b
                 start_drmqd_as b
                 view a >a.view

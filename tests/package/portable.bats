@@ -48,7 +48,7 @@ teardown() {
 start_node() {
         "$@" --port 0 --http-port 0 >addresses 3>&- &
         node=$!
-        patience=60 wait_until grep -q ^DRMQ_URL= addresses
+        wait_until grep -q ^DRMQ_URL= addresses
         brokers=$(sed -n 's/^DRMQ_BROKERS=//p' addresses)
         curl -fsS "$(sed -n 's/^DRMQ_URL=//p' addresses)/dashboard/main.js" | cmp - "$DRMQ_BUILD/share/drmq/dashboard/main.js"
 }

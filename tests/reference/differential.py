@@ -7,7 +7,6 @@ import inspect
 import os
 import re
 import sys
-import tempfile
 import traceback
 from pathlib import Path
 
@@ -16,6 +15,7 @@ import protocol
 from accepted import ACCEPTED
 from brokers import Drmq, Kafka
 from session import Session, differences
+from waiting import directory_with_logs, show_logs
 
 HERE = Path(__file__).resolve().parent
 JARS = Path(os.environ.get("KAFKA_JARS", HERE / "../../build/kafka"))
@@ -76,7 +76,7 @@ def main(names):
               flush=True)
 
     protocol.load_definitions(JARS)
-    with tempfile.TemporaryDirectory() as directory, contextlib.closing(Kafka(Path(directory), JARS)) as kafka, \
+    with directory_with_logs() as directory, contextlib.closing(Kafka(Path(directory), JARS)) as kafka, \
             contextlib.closing(Drmq(Path(directory))) as drmq:
         kafka.wait_until_ready()
         drmq.wait_until_ready()
@@ -86,6 +86,8 @@ def main(names):
                 report(name, comparison.problems(name, scenario))
         if "mirror" in names or not names:
             report("drmq-mirror copies from Kafka", mirror.problems(kafka, drmq, Path(directory)))
+        if not all(results):
+            show_logs(directory)
     if not names:
         report("every API that DRMQ serves was compared", sorted(drmq.versions.keys() - comparison.apis))
         report("every accepted difference was seen", sorted(comparison.unused))

@@ -48,7 +48,7 @@ start_secured() {
                 denied "user$node" "User user$node may not" drmq-send orders x
                 denied anonymous 'User anonymous may not' drmq-send orders x
         done
-        wait_until drmqctl status
+        wait_within 10 drmqctl status
         drmqctl clean status
         cat "$cluster"/*/log | grep -qE 'User uid:[0-9]+ \(127\.0\.0\.1:[0-9]+\) requested to add user'
 }
@@ -116,7 +116,7 @@ start_secured() {
 
 # Asks from the start of a node until the request is denied.
 never_serves_anonymous() {
-        local deadline=$((SECONDS + 60))
+        local deadline=$((SECONDS + 60 * time_factor))
 
         while [ "$SECONDS" -lt "$deadline" ]; do
                 run as anonymous drmqctl topics delete orders --yes --timeout 200ms

@@ -7,32 +7,17 @@ load ../lib/drmq
 load ../lib/cluster
 load ../lib/tls
 
-patience=40
-
 setup() {
         # The paths of the sockets must be short.
         top=$(mktemp -d /tmp/drmq-init.XXXXXX)
         cd "$top" || return
-        mapfile -t -n 15 ports < <(reserve_ports 15 3>&-)
-        reserver=$!
+        mapfile -t ports < <(cluster_ports 15)
         ca=$top/1/node1.cluster/ca.pem
 }
 
 teardown() {
-        [ -n "${BATS_TEST_COMPLETED-}" ] || tail -n 12 ./*/drmqd.log || true
         for n in 1 2 3 4; do crash "$n"; done
-        kill "$reserver"
         cd / && rm -rf "$top"
-}
-
-# Prints COUNT ports and keeps them until the case ends, because it may first use a port long after its setup. The kernel gives the
-# port of a bound socket to no other test, but a daemon can listen there as long as this socket does not.
-reserve_ports() { # COUNT
-        exec perl -MIO::Socket::INET -e '
-                my @s = map { IO::Socket::INET->new(Proto => "tcp", LocalAddr => "127.0.0.1", ReuseAddr => 1) or die } 1 .. shift;
-                print $_->sockport, "\n" for @s;
-                close STDOUT;
-                while (kill 0, $ARGV[0]) { sleep 1 }' "$1" $$
 }
 
 crash() { # N

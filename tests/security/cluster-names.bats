@@ -6,8 +6,6 @@
 
 load ../lib/drmq
 
-patience=60
-
 setup() {
         unshare -rmnpuf true 2>/dev/null || skip 'there are no namespaces'
         top=$(mktemp -d /tmp/drmq-names.XXXXXX)
@@ -23,7 +21,6 @@ setup() {
 
 teardown() {
         [ -n "${top-}" ] || return 0
-        [ -n "${BATS_TEST_COMPLETED-}" ] || tail -n 12 ./*/drmqd.log || true
         for name in "${machines[@]}"; do switch_off "$name"; done
         cd / && rm -rf "$top"
 }

@@ -7,8 +7,6 @@ load ../lib/drmq
 load ../lib/cluster
 load ../lib/tls
 
-patience=40
-
 setup() {
         # The paths of the sockets must be short.
         top=$(mktemp -d /tmp/drmq-restore.XXXXXX)
@@ -17,7 +15,6 @@ setup() {
 }
 
 teardown() {
-        [ -n "${BATS_TEST_COMPLETED-}" ] || tail -n 12 ./*/drmqd.log || true
         [ -n "${BATS_TEST_COMPLETED-}" ] || [ ! -e status.json ] || jq -c .problems status.json || true
         lose 1 2 3 4
         cd / && rm -rf "$top"

@@ -231,7 +231,7 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
                 http GET /session -u "target:guess-$RANDOM" --interface 127.0.0.8
                 [ "$code" = 429 ] && call target GET /session --interface 127.0.0.8 && [ "$code" = 429 ]
         }
-        patience=30 wait_until guess
+        wait_until guess
         problem 429 'Too many failed logins'
         [ "$(header Retry-After)" -ge 1 ]
         call target GET /session
@@ -295,7 +295,7 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
         AUTHORIZATION="Bearer $(drmqctl tokens create watcher)" live >"$out.all" &
         AUTHORIZATION="Bearer $(drmqctl tokens create app)" live >"$out" &
         has_rates() { drmq-send secrets x && drmq-send orders x && grep -q '"orders"' "$out" && grep -q '"secrets"' "$out.all"; }
-        patience=20 wait_until has_rates
+        wait_until has_rates
         run ! grep secrets "$out"
 }
 
@@ -331,7 +331,7 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
                 add_user "${quota% *}"
                 drmqctl acl allow "${quota% *}" read,write --topic orders-large
                 drmqctl quota set "${quota% *}" "--${quota% *}" "${quota#* }"
-                patience=30 wait_until is_throttled "${quota% *}" "$@"
+                wait_until is_throttled "${quota% *}" "$@"
                 problem 429 "User ${quota% *} is over its quota of ${quota% *}"
                 [ "$(header Retry-After)" -ge 1 ]
                 call app "$@"

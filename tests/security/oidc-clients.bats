@@ -20,12 +20,12 @@ setup_file() {
         export TCP
         DRMQ_BROKERS=$TCP start_gateway
         provider_token app >"$BATS_FILE_TMPDIR/token"
-        patience=30 wait_until drmqctl -b "$TCP" --token-file "$BATS_FILE_TMPDIR/token" whoami
+        wait_until drmqctl -b "$TCP" --token-file "$BATS_FILE_TMPDIR/token" whoami
 }
 teardown_file() { stop_gateway && stop_drmqd && stop_provider; }
 setup() {
         cd "$BATS_TEST_TMPDIR" || return
-        topic=t$BATS_TEST_NUMBER patience=60 pids=()
+        topic=t$BATS_TEST_NUMBER pids=()
         drmqctl topics create "$topic" --partitions 1
         provider_set '{"lifetime": 600}'
 }

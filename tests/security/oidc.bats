@@ -28,7 +28,6 @@ teardown_file() {
 teardown() {
         stop_gateway
         [ ! -e "$(drmqd_dir other)/pid" ] || stop_drmqd other
-        [ -n "${BATS_TEST_COMPLETED:-}" ] || tail -n 20 "$LOG"
 }
 
 as() { # TOKEN COMMAND...
@@ -274,7 +273,7 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         as "$old" drmqctl whoami
         provider_retire
         drmqctl config set oidc.refresh_interval 3s
-        patience=30 wait_until is_rejected
+        wait_within 30 is_rejected
 }
 
 @test "a provider that hangs is a problem, and blocks neither cached keys nor local logins" {
@@ -284,7 +283,7 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         start_gateway
         drmqctl config set oidc.refresh_interval 3s
         kill -STOP "$(<"$(provider_dir)/pid")"
-        patience=40 wait_until has_problem 'cached keys'
+        wait_until has_problem 'cached keys'
         as "$token" drmqctl whoami
         DRMQ_USER=local DRMQ_PASSWORD_FILE=$(password_file local) drmqctl -b "$KAFKA" whoami
 
@@ -301,7 +300,7 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         wait "${pids[@]}"
         grep 'Cannot fetch the keys of the identity provider: .*No progress' "$LOG"
         kill -CONT "$(<"$(provider_dir)/pid")"
-        patience=40 wait_until drmqctl status
+        wait_until drmqctl status
         drmqctl config unset oidc.refresh_interval
 }
 
@@ -347,10 +346,10 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         KAFKA=$(<"$(drmqd_dir other)/address") LOG=$(drmqd_dir other)/log
 
         drmqctl config set oidc.issuer "$ISSUER/"
-        patience=30 wait_until has_problem 'cannot log in'
+        wait_until has_problem 'cannot log in'
         grep 'identity provider: .*certificate' "$LOG"
         drmqctl config set oidc.ca_file "$tls/ca.pem"
-        patience=30 wait_until grep 'differs from oidc.issuer' "$LOG"
+        wait_until grep 'differs from oidc.issuer' "$LOG"
         drmqctl config set oidc.issuer "$ISSUER"
         as "$(provider_token alice)" drmqctl whoami
         drmqctl status

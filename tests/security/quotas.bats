@@ -28,6 +28,7 @@ has_waited() {
 }
 
 @test "quota set, list and remove" {
+        use_real_jq
         drmqctl quota set ann --produce 10M/s --connections 100
         drmqctl quota set ann --requests 500/s --consume 1K --connections none
         [ "$(drmqctl quota list --json | jq -c '[.[]]')" = '["ann",10485760,1024,500,null]' ]

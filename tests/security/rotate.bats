@@ -7,8 +7,6 @@ load ../lib/drmq
 load ../lib/cluster
 load ../lib/tls
 
-patience=60
-
 setup() {
         # The paths of the sockets must be short.
         top=$(mktemp -d /tmp/drmq-keys.XXXXXX)
@@ -18,7 +16,6 @@ setup() {
 }
 
 teardown() {
-        [ -n "${BATS_TEST_COMPLETED-}" ] || tail -n 8 ./*/drmqd.log ./*.log || true
         touch stop
         for n in 1 2 3 4 clients; do crash "$n"; done
         cd / && rm -rf "$top"

@@ -7,7 +7,6 @@ load ../lib/drmq
 load ../lib/cluster
 
 docs=$BATS_TEST_DIRNAME/../../docs
-patience=60
 
 setup() {
         cluster_setup

@@ -4,6 +4,7 @@
 # The SQS API as boto3 sees it, and together with DRMQ's other features, on one node.
 
 load sqs
+use_real_jq
 load ../lib/transactions
 
 setup_file() { start_drmqd && start_gateway; }

@@ -18,8 +18,6 @@ sqs_setup() {
                 AWS_CONFIG_FILE=/dev/null AWS_SHARED_CREDENTIALS_FILE=/dev/null BOTO_CONFIG=/dev/null
         export PYTHONPATH=$BATS_TEST_DIRNAME PYTHONPYCACHEPREFIX=$sqs_build/sqs-venv/cache SQS_NODE_DIR=$sqs_build/sqs-node
         cd "$BATS_TEST_TMPDIR" || return
-        # Python takes long to start on a busy machine.
-        patience=180
 }
 
 # Kills what in_background started. bats shows the logs if the test has failed.

@@ -91,7 +91,7 @@ has_no_spares() { # PID
         run ! has_no_spares "$pid"
         prlimit --pid "$pid" --nofile=3:
         lines 6 >&5 3>&- & # the sender reads little ahead of a node that waits
-        patience=60 wait_until has_no_spares "$pid"
+        wait_until has_no_spares "$pid"
         prlimit --pid "$pid" --nofile=256:
         exec 5>&-
         wait "$sender"

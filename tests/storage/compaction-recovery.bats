@@ -9,8 +9,6 @@ load ../lib/cluster
 setup() {
         cluster_setup
         cd "$BATS_TEST_TMPDIR" || return
-        # shellcheck disable=SC2034 # for wait_until
-        patience=60
 }
 
 teardown() {

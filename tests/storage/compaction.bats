@@ -8,8 +8,6 @@ load ../lib/cluster
 
 setup() {
         cluster_setup
-        # shellcheck disable=SC2034 # for wait_until
-        patience=60
 }
 
 teardown() {

@@ -65,7 +65,7 @@ drmq.Queue('jobs').work(handle, lease='5s')" 2>worker.log 3>&- &
 }
 
 drains() {
-        patience=120 wait_until has_messages jobs 0
+        wait_within 120 has_messages jobs 0
         [ "$(sort -u runs)" = 1 ]
         [ "$(wc -l <runs)" = "$n_jobs" ]
         drmq-send other --timeout 60s 'there is room again'
@@ -89,7 +89,7 @@ drains() {
         start_full 1 1000
         start_worker 'job.chain(next, 1)'
         drains
-        patience=120 wait_until has_messages next "$n_jobs"
+        wait_within 120 has_messages next "$n_jobs"
 }
 
 @test "a job that becomes a dead letter does not keep those after it on the disk" {
@@ -114,13 +114,13 @@ drains() {
 @test "if outputs are larger than their jobs, workers stop and say why, and no attempt is lost" {
         start_full 1 4000 -H drmq-keep-result-ms=3600000
         start_worker 'return job.data * 3'
-        patience=120 wait_until group_is '.paused // "" | test("outputs are larger than")'
-        patience=60 wait_until grep 'disk is full' worker.log
+        wait_within 120 group_is '.paused // "" | test("outputs are larger than")'
+        wait_until grep 'disk is full' worker.log
         run -1 drmqctl status
 
         # The worker dies with results that it could not store.
         kill -KILL "$worker"
-        patience=60 wait_until group_is '.leased == 0'
+        wait_until group_is '.leased == 0'
         group_is '.dead == 0'
         drmq-recv jobs -g workers --idle 1s --exec 'echo >>in-vain' 2>second.log
         grep 'disk is full' second.log
@@ -128,7 +128,7 @@ drains() {
 
         free_disks
         start_worker 'return 1'
-        patience=120 wait_until has_messages jobs 0
+        wait_within 120 has_messages jobs 0
         [ "$(sort -u runs)" = 1 ]
         has_messages drmq-results.jobs "$n_jobs"
 }
@@ -148,7 +148,7 @@ drains() {
                 before_filling=start_batches start_full 1 1000
                 drmqctl topics delete jobs --yes
                 drmq-send other --timeout 30s 'there is room again'
-                patience=60 wait_until has_messages next "$n_batches"
+                wait_until has_messages next "$n_batches"
                 teardown
                 rm -r "${cluster:?}"/*
         done
@@ -197,7 +197,7 @@ work_singly() {
         before_filling=true lines_of=keyed start_full 1 1 --key-separator :
         timeout 300 drmq-recv jobs -g workers --per-key 1 -e | wc -l >count
         [ "$(<count)" = "$n_jobs" ]
-        patience=120 wait_until has_messages jobs 0
+        wait_within 120 has_messages jobs 0
         drmq-send other --timeout 60s 'there is room again'
         never_ran_out
 }

@@ -9,8 +9,6 @@ load ../lib/drmq
 load ../lib/cluster
 export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 topic=t$BATS_TEST_NUMBER
-# shellcheck disable=SC2034 # read by wait_until
-patience=30
 
 setup_file() { start_drmqd; }
 teardown_file() { stop_drmqd; }

@@ -49,7 +49,7 @@ dated() { echo "{\"value\":\"$1\",\"timestamp\":$2}"; }
         run_timeout drmq-recv "$topic" -g g --tries 1 --exec cat --to out -e
         says 'than topic out accepts'
         holds out small
-        wait_until holds "dlq.g.$topic" "$large"
+        wait_within 10 holds "dlq.g.$topic" "$large"
         drmqctl dlq redrive g "$topic"
         holds "$topic" "$large small $large"
 }

@@ -20,7 +20,7 @@ die() {
 
 # Runs a command until it succeeds, for at most 30 seconds.
 retry() {
-        local deadline=$((SECONDS + 30))
+        local deadline=$((SECONDS + 30 * ${DRMQ_TIME_FACTOR:-1}))
 
         until "$@"; do
                 [ "$SECONDS" -lt "$deadline" ] || return 1
@@ -129,7 +129,7 @@ find_init() {
 }
 
 inside() {
-        nsenter --target "$init" --mount --uts --ipc --net --pid --cgroup --root --wd -- env -i PATH="$path" "$@"
+        nsenter --target "$init" --mount --uts --ipc --net --pid --cgroup --root --wd -- env -i PATH="$path" DRMQ_TIME_FACTOR="${DRMQ_TIME_FACTOR:-1}" "$@"
 }
 
 boot() { # COMMAND...

@@ -4,6 +4,7 @@
 # Runs the recipes of docs/jobs/shell.md and the first examples of the man pages, as they are written.
 
 load machine
+use_real_jq
 
 home=/var/lib/drmq-worker/backup
 

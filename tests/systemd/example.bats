@@ -27,5 +27,5 @@ teardown() {
         systemctl start drmqd@node1
         systemctl start sales-collect.service
         [ -z "$(ls /var/spool/sales)" ]
-        patience=120 wait_until grep -qx 750 /var/lib/drmq-worker/sales-store/monday.total
+        wait_within 120 grep -qx 750 /var/lib/drmq-worker/sales-store/monday.total
 }

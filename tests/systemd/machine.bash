@@ -12,7 +12,6 @@ fi
 load ../lib/drmq
 load ../lib/sender
 
-patience=30
 # A first installation of the package writes this file, which makes new clusters require a login over TCP.
 package_defaults=/etc/drmq/drmq.conf.d/10-new-clusters.conf
 

@@ -50,7 +50,7 @@ trap 'exit 143' HUP INT TERM
 passed() { printf 'ok %d - %s\n# after %d s\n' $((++n_passed)) "$1" $SECONDS >&3; }
 
 await() {
-        local deadline=$((SECONDS + 90))
+        local deadline=$((SECONDS + 90 * ${DRMQ_TIME_FACTOR:-1}))
 
         until "$@"; do
                 [ "$SECONDS" -lt "$deadline" ] || { echo "Timed out: $*" && return 1; }

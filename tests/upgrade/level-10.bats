@@ -8,7 +8,6 @@
 load ../gateway/gateway
 load upgrade
 
-patience=60
 queue=/consumer-groups/workers/topics/parts
 
 setup() {

@@ -32,7 +32,7 @@ fill_level_12() {
 
         drmq-send reused --id invoice --until-finished '{"task":"shop.invoice"}'
         take reused -e --exec 'echo no such user >&2; exit 100'
-        patience=60 wait_until job_is reused invoice '.state == "dead"'
+        wait_until job_is reused invoice '.state == "dead"'
         drmq-send reused --id invoice --until-finished new
 
         drmq-send early one
@@ -63,7 +63,7 @@ continues_level_12() {
 
         drmqctl groups list --json | jq -es 'any(.group == "paused" and .paused)'
         drmqctl topics alter next --max-partition-bytes 1G
-        patience=60 wait_until has_line next chained
+        wait_until has_line next chained
 }
 
 upgrades_after() { # SIGNAL
@@ -94,10 +94,10 @@ has_adopted() { compgen -G "$data/shard-1/*.seg" >/dev/null; }
         old start_drmqd_as "$node" --set log.segment_size=1M --set log.checkpoint_size=1M
         old drmqctl topics create t --partitions 50 --retention 30d
         for ((i = 0; i < 10000; i += 1000)); do old send_scattered t $((i + 1)) $((i + 1000)); done
-        patience=60 wait_until has_adopted
+        wait_until has_adopted
         stop_drmqd "$node" TERM
 
         start_drmqd_as "$node" --set log.segment_size=1M
-        patience=60 wait_until has_sorted_all
+        wait_until has_sorted_all
         holds_scattered t 1 10000
 }

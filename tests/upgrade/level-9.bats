@@ -80,7 +80,7 @@ kill_with_journal() {
 @test "a directory that has the release's commit journal" {
         old start_drmqd_as "$node"
         old fill_level_9
-        patience=60 wait_until kill_with_journal
+        wait_until kill_with_journal
         drmqctl log verify "$data"
         [ "$(drmq-recv load -e --dir "$data" -f '%o\n' | wc -l)" -gt 0 ]
         start_drmqd_as "$node"
@@ -92,7 +92,7 @@ kill_with_journal() {
 @test "the release runs on what the current build wrote at the release's feature level, its journal included" {
         start_drmqd_as "$node" --set cluster.feature_level="$release_level"
         fill_level_9
-        patience=60 wait_until kill_with_journal
+        wait_until kill_with_journal
         old start_drmqd_as "$node"
         [ "$(log_end load)" = "$n_sent" ]
         old continues_level_9

@@ -5,6 +5,7 @@
 # daemon and gateway, with the current libraries and with the released ones.
 
 load ../clients/clients
+use_real_jq
 
 # The exceptions. Each is a sed script for one of the release's files, and must change it.
 make_exceptions() {
@@ -47,7 +48,7 @@ make_tree() { # current|released
         tree=$BATS_FILE_TMPDIR/$libraries out=$tree/build/clients
         [ ! -e "$out/built" ] || return 0
         [ "$libraries" = current ] || source=$DRMQ_RELEASE
-        mkdir -p "$out" "$root/build/oidc-provider"
+        mkdir -p "$out"
         tar -C "$source" --exclude={./clients/python/tests,./clients/node/test,node_modules} -c ./{clients,Makefile} | tar -C "$tree" -x
         tar -C "$DRMQ_RELEASE" -c clients/{python/tests,node/test} docs tests | tar -C "$tree" -x
         ln -s "$built"/{venv,node} "$out"

@@ -7,8 +7,6 @@ load ../lib/drmq
 load ../lib/cluster
 load upgrade
 
-patience=40
-
 setup() {
         # The paths of the sockets must be short.
         top=$(mktemp -d /tmp/drmq-setup.XXXXXX)

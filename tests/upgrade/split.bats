@@ -17,7 +17,7 @@ teardown() { stop_drmqd split KILL; }
         use_node split
         for topic in stays moves; do drmq-send "$topic" before; done
         drmqctl shards split 1 moves
-        patience=60 wait_until grep -q 'split of shard .* is complete' "$(drmqd_dir split)/log"
+        wait_until grep -q 'split of shard .* is complete' "$(drmqd_dir split)/log"
         drmq-send moves after
 
         for signal in KILL TERM; do

@@ -82,7 +82,7 @@ fill_features() {
         replies 200 '.messages | length == 1'
         cp "$reply" held
         kafka_offset "$1" 42 'a note' >/dev/null
-        patience=30 wait_until begins_with acked 151
+        wait_until begins_with acked 151
         drmqctl clean --wait >/dev/null
 
         add_user ann

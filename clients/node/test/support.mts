@@ -14,7 +14,8 @@ import { startNode } from "drmq/testing";
 
 export const node = await startNode("--set=limits.dedup_ids=1000");
 export const keep = { keepResult: "1h" };
-export const wait = { timeout: "120s" };
+const seconds = 120 * Number(process.env.DRMQ_TIME_FACTOR ?? 1);
+export const wait = { timeout: `${seconds}s` };
 export const range = (length: number) => Array.from({ length }, (_, i) => i);
 export const tool = async (name: string, args: string) => (await promisify(execFile)(name, args.split(" "), { maxBuffer: 1 << 26 })).stdout;
 export const lines = (file: string) => (existsSync(file) ? readFileSync(file, "utf8").split("\n").slice(0, -1) : []);
@@ -24,7 +25,7 @@ export const results = <T,>(jobs: { result(options: typeof wait): Promise<T> }[]
 const timeout = (message: string) => Object.assign(new Error(message), { name: "TimeoutError" });
 
 export async function until(isMet: () => unknown): Promise<void> {
-  for (const deadline = performance.now() + 120_000; !(await isMet()); await sleep(30))
+  for (const deadline = performance.now() + seconds * 1000; !(await isMet()); await sleep(30))
     if (performance.now() > deadline) throw timeout(`Never: ${isMet}`);
 }
 

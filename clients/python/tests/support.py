@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 import json
+import os
 import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-WAIT = 60
+WAIT = 60 * int(os.environ.get("DRMQ_TIME_FACTOR", 1))
 
 
 def ctl(arguments: str) -> str:

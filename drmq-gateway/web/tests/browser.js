@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const { chromium } = createRequire(`${root}build/web/check/`)("playwright-core");
-const PATIENCE_MS = 30_000;
+const PATIENCE_MS = 30_000 * Number(process.env.DRMQ_TIME_FACTOR ?? 1);
 const MISSED_DEADLINE = 124;
 const children = [];
 

@@ -5,7 +5,8 @@ import sys
 import time
 from pathlib import Path
 
-from confluent_kafka import AcknowledgeType, Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
+from confluent_kafka import (AcknowledgeType, Consumer, KafkaError, KafkaException, Producer, ShareConsumer,
+                             TopicPartition)
 
 from common import report, run
 
@@ -13,6 +14,8 @@ role, path, group, topic, *target = sys.argv[1:]
 with open(path) as f:
     settings = dict(line.rstrip("\n").split("=", 1) for line in f) | {"enable.metrics.push": False}
 producer = Producer(settings | {"enable.idempotence": True})
+# After these errors, no commit can succeed until a poll has joined the group again.
+SESSION_ENDED = KafkaError.UNKNOWN_MEMBER_ID, KafkaError.ILLEGAL_GENERATION, KafkaError._ASSIGNMENT_LOST
 
 
 def send(number):
@@ -43,10 +46,12 @@ def consume():
             try:
                 errors = [p.error for p in consumer.commit(message, asynchronous=False) if p.error]
             except KafkaException as error:
-                errors = [error]
+                errors = [error.args[0]]
             if not errors:
                 break
             report("error", number, "in commit:", *errors)
+            if any(error.code() in SESSION_ENDED for error in errors):
+                break
             time.sleep(0.5)
 
 

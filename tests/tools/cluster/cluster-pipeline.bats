@@ -44,16 +44,16 @@ lag_is_zero() { [ "$(drmqctl groups list --json | jq -s 'map(.lag) | add')" = 0 
         start_worker
         for round in $(seq "$rounds"); do
                 start_worker
-                patience=60 wait_until has_copied $((round * 400 - 350))
+                wait_until has_copied $((round * 400 - 350))
                 kill -KILL "${workers[round - 1]}"
                 leader=$(cluster_leader $((round % 2 + 1)))
                 cluster_kill "$leader"
-                patience=60 wait_until has_copied $((round * 400 - 200))
+                wait_until has_copied $((round * 400 - 200))
                 cluster_node_start "$leader"
                 cluster_wait_healthy
         done
-        patience=60 wait_until lag_is_zero
-        patience=60 wait_until has_copied "$n"
+        wait_until lag_is_zero
+        wait_until has_copied "$n"
         cat workers.log
         diff <(all_of in -f '%p %k %v\n' | sort -s -n -k 1,1) <(all_of out -f '%p %k %v\n' | sort -s -n -k 1,1)
 }

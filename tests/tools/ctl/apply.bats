@@ -479,7 +479,7 @@ END
         done >big.conf
         drmqctl topics create t{1..100}
         drmqctl apply big.conf >/dev/null 3>&- &
-        wait_until drmqctl users list u1
+        wait_within 10 drmqctl users list u1
         kill -KILL $! || true
         for i in 1 2 3; do
                 timeout 100 drmqctl apply big.conf >/dev/null 3>&- &

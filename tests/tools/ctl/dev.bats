@@ -5,8 +5,6 @@
 
 load ../../lib/drmq
 
-patience=60
-
 setup() {
         cd "$BATS_TEST_TMPDIR" || return
         mkdir tmp
@@ -15,7 +13,6 @@ setup() {
 
 teardown() {
         [ -z "${dev:-}" ] || { kill "$dev" && wait "$dev"; } || true
-        [ -n "${BATS_TEST_COMPLETED:-}" ] || cat log
 }
 
 start_dev() { # [OPTION]...

@@ -126,7 +126,7 @@ END
 
 @test "a long line on a terminal" {
         { printf 'send %s ' "$topic" && head -c 100000 /dev/zero | tr '\0' x && printf '\r'; } >"$BATS_TEST_TMPDIR/typed"
-        patience=50 on_terminal "type $BATS_TEST_TMPDIR/typed <" "see $topic/0 0" 'type quit\r' 'end 0'
+        on_terminal "type $BATS_TEST_TMPDIR/typed <" "see $topic/0 0" 'type quit\r' 'end 0'
         [ "$(all_of "$topic" | wc -c)" = 100001 ]
 }
 

@@ -150,10 +150,10 @@ END
                 cluster_node_start "$other"
                 sees 'State: healthy'
                 printf '%s\n' 'type q' 'end 0'
-        } | patience=40 timeout 100 "$BATS_TEST_DIRNAME/../../lib/terminal.pl" drmqctl top
+        } | timeout 100 "$BATS_TEST_DIRNAME/../../lib/terminal.pl" drmqctl top
 }
 sees() {
         printf '%s\n' "see $1" "touch $BATS_TEST_TMPDIR/seen"
-        patience=40 wait_until test -e "$BATS_TEST_TMPDIR/seen"
+        wait_until test -e "$BATS_TEST_TMPDIR/seen"
         rm "$BATS_TEST_TMPDIR/seen"
 }

@@ -5,15 +5,12 @@
 
 load ../../lib/drmq
 
-patience=60
-
 setup() {
         cd "$BATS_TEST_TMPDIR" || return
         unshare -rm mount -t tmpfs none /sys/fs/cgroup || skip 'It needs user namespaces'
 }
 teardown() {
         [ -z "${pid:-}" ] || stop
-        [ -n "${BATS_TEST_COMPLETED:-}" ] || cat log
 }
 stop() { kill "$pid" && wait "$pid" && pid=; }
 

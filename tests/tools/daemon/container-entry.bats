@@ -82,12 +82,12 @@ END
         unshare -rm "$entry" "${node[@]}" 2>log </dev/null 3>&- &
         waiting=$!
         health() { nsenter --preserve-credentials -U -m -t "$waiting" "$entry" health; }
-        patience=60 wait_until grep -q 'will try again.*fewer than 3 nodes' log
+        wait_until grep -q 'will try again.*fewer than 3 nodes' log
         run -1 health
         [[ $output == *'is not applied yet'* ]]
 
         printf '[topic orders]\nreplicas = 1\n' >apply/a.conf
-        patience=60 wait_until health
+        wait_until health
         drmqctl -b unix:socket topics list | grep ^orders
 
         # A change that can delete messages waits for the command that the log names.
@@ -96,9 +96,9 @@ END
         echo 'retention = 1d' >>apply/a.conf
         unshare -rm "$entry" "${node[@]}" 2>log </dev/null 3>&- &
         waiting=$!
-        patience=60 wait_until grep -q "To confirm, .*: drmqctl apply --yes $DRMQ_APPLY_DIR" log
+        wait_until grep -q "To confirm, .*: drmqctl apply --yes $DRMQ_APPLY_DIR" log
         drmqctl -b unix:socket apply --yes "$DRMQ_APPLY_DIR" | grep retention
-        patience=60 wait_until health
+        wait_until health
 }
 
 @test "make-secrets.sh writes different secrets into a private directory, and keeps them" {

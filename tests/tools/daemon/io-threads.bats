@@ -58,7 +58,7 @@ own_has() { # PATTERN
         id=$(drmqctl "${own[@]}" topics describe "$topic" --json | jq '.partitions[0].id')
         "$BATS_TEST_DIRNAME/../../lib/hostile.pl" "$(cat "$(drmqd_dir own)/address")" deaf "$id" 3>&- &
         child=$!
-        patience=30 wait_until own_has 'drmq_connections_ended_total{cause="unread"} [1-9]'
+        wait_until own_has 'drmq_connections_ended_total{cause="unread"} [1-9]'
         own_has 'drmq_fetches_used_bytes 0'
 }
 

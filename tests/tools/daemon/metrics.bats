@@ -316,7 +316,7 @@ raw() {
 
         exec {a}<>"/dev/tcp/127.0.0.1/$(port)"
         printf 'GET /metrics HTTP/1.1\r\nX: ' >&"$a"
-        deadline=$((SECONDS + 10))
+        deadline=$((SECONDS + 10 * time_factor))
         (
                 trap '' PIPE
                 while printf x >&"$a" && [ "$SECONDS" -lt "$deadline" ]; do
@@ -347,7 +347,7 @@ raw() {
                 exec {a}>&-
         done
         only_one() { [ "$(metric '.name == "drmq_connections"')" = 1 ]; }
-        wait_until only_one
+        wait_within 10 only_one
         [ "$(metric '.name == "drmq_answers_used_bytes"')" = 0 ]
 }
 

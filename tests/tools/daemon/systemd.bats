@@ -196,7 +196,7 @@ instance_units() {
 # Sockets
 
 @test "systemd-socket-activate: Unix and TCP sockets are served, and no others" {
-        port=$(perl -MIO::Socket::INET -e 'print IO::Socket::INET->new(Listen => 1, LocalAddr => "127.0.0.1:0")->sockport')
+        port=$("$test_library/free-ports.pl" 1)
         systemd-socket-activate -l "$socket" -l "127.0.0.1:$port" drmqd --node "$topic" --data-dir "$data" 2>"$dir/log" 3>&- &
         pid=$!
         wait_until grep -q ' as 4' "$dir/log"

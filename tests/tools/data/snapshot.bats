@@ -504,15 +504,15 @@ nothing_left() {
         head -c 1 <&5 >/dev/null
         kill -STOP "$node"
         exec 5<&-
-        wait_until is_gone
+        wait_within 10 is_gone
         grep -q 'Interrupted; the node will delete snapshot .* automatically' err
 
         for verb in list 'delete mine' create; do
                 # shellcheck disable=SC2086
                 (trap '' INT && exec drmq-snapshot $verb) >out 2>err </dev/null 3>&- &
                 tool=$!
-                wait_until is_asking
-                wait_until is_gone
+                wait_within 10 is_asking
+                wait_within 10 is_gone
                 wait "$tool" && status=0 || status=$?
                 [ "$status" = 130 ]
                 grep -qi interrupted err

@@ -84,7 +84,7 @@ serves() {
         [ "$(timeout 30 drmq-recv moves -g workers -n 1)" = "$(lines moves 11 11)" ]
         on=$(drmqctl topics describe stays --json | jq '.partitions[0].shard')
         drmqctl shards split "$on" stays
-        patience=60 wait_until grep -q 'split of shard .* is complete' "${to%/*}/log"
+        wait_until grep -q 'split of shard .* is complete' "${to%/*}/log"
         all_of stays | cmp - <(lines stays 1 "$2")
         stop_drmqd "$name" KILL
         name=
@@ -180,8 +180,8 @@ check_mixes() {
         reader=$!
         wait_until has_lines out 10
         for shard in 1 2; do
-                patience=60 wait_until drmqctl shards split "$shard" moves
-                patience=60 wait_until is_on $((shard + 1))
+                wait_until drmqctl shards split "$shard" moves
+                wait_until is_on $((shard + 1))
                 lines moves "${shard}1" $((shard + 1))0 | drmq-send moves
         done
         wait "$reader"

@@ -54,7 +54,7 @@ ended='0first 0plain 0second 1first 1second'
         reader=$!
         wait_until has_lines followed 4
         serve
-        patience=40 wait_until has_lines followed 5
+        wait_until has_lines followed 5
         [ "$(sort followed | xargs)" = "$ended" ]
         [ "$(values)" = "$ended" ]
 }

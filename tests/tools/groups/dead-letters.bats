@@ -62,6 +62,7 @@ JSON
 }
 
 @test "ordered: the letter has the headers of any other, and there is no breaker" {
+        use_real_jq
         drmq-send "$topic" first
         drmq-recv "$topic" -g leased -e --exec 'exit 100'
         drmq-recv "$topic" -g g --ordered -e

@@ -8,8 +8,6 @@ load ../../lib/drmq
 load ../../lib/access
 load ../../lib/cluster
 topic=t$BATS_TEST_NUMBER
-# shellcheck disable=SC2034 # read by wait_until
-patience=30
 
 setup_file() { start_drmqd; }
 teardown_file() { stop_drmqd; }

@@ -110,9 +110,9 @@ verbose='seq 500000; touch printed; until [ -e go ]; do sleep 0.05; done; echo e
         mkdir spool
         drmq-send "$topic" "$verbose"
         TMPDIR=$PWD/spool start_worker "$topic" -P 4 --exec sh -n 21
-        wait_until test -e printed
+        wait_within 10 test -e printed
         yes 'echo short' | head -n 20 | drmq-send "$topic"
-        wait_until has_unfinished 0
+        wait_within 10 has_unfinished 0
         [ -z "$(ls spool)" ]
         touch go
         worker_exits 0

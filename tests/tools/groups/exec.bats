@@ -185,7 +185,7 @@ b|$topic 1 0 K 77 1"
         # shellcheck disable=SC2016
         drmq-recv "$topic" -g g -P 2 --lease 1s --exec 'read -r v; [ "$v" != 3 ] || exec tail -f /dev/null; echo "$v"' \
                 >"$BATS_TEST_TMPDIR/out" 3>&- &
-        wait_until has_lines "$BATS_TEST_TMPDIR/out" 19
+        wait_within 10 has_lines "$BATS_TEST_TMPDIR/out" 19
         work 'cat; echo' --idle 2s
         prints ''
         grep -vx 3 <(seq 20) | cmp - <(sort -n "$BATS_TEST_TMPDIR/out")

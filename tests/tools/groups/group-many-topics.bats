@@ -54,7 +54,7 @@ is_cheap() { # BYTES-BEFORE
 
         before=$(log_bytes)
         create $((n + 1)) $((n + 1))
-        patience=20 wait_until has_lines "$BATS_TEST_TMPDIR/out" $((n + 1))
+        wait_until has_lines "$BATS_TEST_TMPDIR/out" $((n + 1))
         # Joining takes more than 20 bytes per topic.
         [ $(($(log_bytes) - before)) -lt $((n * 20)) ]
 }

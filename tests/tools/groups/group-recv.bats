@@ -110,7 +110,7 @@ rest_of() {
         exec 5<"$BATS_TEST_TMPDIR/pipe"
         read -r _ <&5
         is_gone() { ! kill -TERM $! 2>/dev/null; } # one that comes before the last was seen is none
-        wait_until is_gone
+        wait_within 10 is_gone
         wait $!
         n=$(($(cat <&5 | wc -l) + 1))
         exec 5<&-

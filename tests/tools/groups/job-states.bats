@@ -25,7 +25,7 @@ is_empty() { drmqctl topics describe "$topic" --json | jq -e '.partitions[0] | .
 @test "each job has one state, without a worker and after its message is deleted" {
         drmq-send "$topic" good bad
         receive -n 2 --exec 'grep -q good || exit 100'
-        patience=30 wait_until is_empty
+        wait_until is_empty
         [ "$(why 0 1)" = "acknowledged dead" ]
         drmqctl jobs show "$topic" 1 --json | jq -e '[.state, .attempts] == ["dead", 1]'
 
@@ -70,7 +70,7 @@ is_empty() { drmqctl topics describe "$topic" --json | jq -e '.partitions[0] | .
         drmq-send "$topic" --delay 1h later
         row '.due == 0 and .oldest_due_usec == 0'
         drmq-send "$topic" --delay 2s soon
-        patience=30 wait_until row '.oldest_due_usec >= 1e6'
+        wait_until row '.oldest_due_usec >= 1e6'
         stop_drmqd
         start_drmqd
         age=$(row .oldest_due_usec)
@@ -89,7 +89,7 @@ is_empty() { drmqctl topics describe "$topic" --json | jq -e '.partitions[0] | .
         mapfile -t leases < <(receive --no-commit --lease 1h -n 1000 --json | jq -r .lease)
         before=$(syncs)
         drmqctl groups nack "${leases[@]}"
-        patience=30 wait_until row '.dead == 1000'
+        wait_until row '.dead == 1000'
         echo "Syncs: $(($(syncs) - before))"
         [ $(($(syncs) - before)) -le 50 ]
         diff <(seq 1000) <(drmq-recv "dlq.g.$topic" -e)

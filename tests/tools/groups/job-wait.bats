@@ -9,8 +9,6 @@ load ../../lib/access
 load ../../lib/workers
 export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 topic=t$BATS_TEST_NUMBER
-# shellcheck disable=SC2034 # for wait_until
-patience=60
 
 setup_file() { start_drmqd; }
 teardown_file() { stop_drmqd; }

@@ -302,7 +302,7 @@ kill_all() { # N
         drmqctl dlq retry g "$topic"
         drmq-send "$topic" --json <<<'{"key":"gone","value":null}'$'\n''{"key":"k","value":"new"}'
         is_compacted() { drmqctl clean --wait && [ "$(drmq-recv "$topic" -e -f '%k\n')" = k ]; }
-        patience=30 wait_until is_compacted
+        wait_until is_compacted
         [ "$(drmq-recv "$topic" -e)/$(take g -e)" = "new/old new" ]
 }
 

@@ -125,7 +125,7 @@ has_marks() { [ "$(marks)" -ge "$1" ]; }
         wait_until is_listed ledger
         drmq-recv payments -g gone --single -e
         drmqctl config set groups.expire_after 7s
-        patience=60 wait_until is_gone gone
+        wait_until is_gone gone
         is_listed ledger
         kill "$reader"
         wait "$reader" || true

@@ -140,7 +140,7 @@ send_keyed() { printf '%s\n' "$@" | jq -Rc '{key: .[:1], value: .}' | drmq-send 
         seq 70000 | awk '{ print $1 % 1500 ":" $1 }' | drmq-send "$topic" -K :
         send_keyed z1
         [ "$(receive --per-key 1 --no-commit --lease 1h -n 1)" = 1 ]
-        wait_until why_is 70000 '.text | contains("whose key has a backlog")' true
+        wait_within 10 why_is 70000 '.text | contains("whose key has a backlog")' true
         [ "$(metric key_stalled_partitions)" = 1 ]
 }
 

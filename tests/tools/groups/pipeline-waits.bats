@@ -14,7 +14,7 @@ setup() {
         drmqctl topics create in out filler --partitions 2 --retention forever
         drmq-send in --partition 0 a
         drmqctl config set log.max_bytes 4M
-        patience=60 wait_until is_full
+        wait_until is_full
 }
 
 teardown() {
@@ -45,14 +45,14 @@ make_room_and_check() { # [STATUS]
 
 @test "a partition is revoked while the commit fails" {
         start_worker
-        patience=60 wait_until grep 'trying again' log
+        wait_until grep 'trying again' log
         start_worker
         make_room_and_check
 }
 
 @test "the worker is stopped while the commit fails" {
         start_worker
-        patience=60 wait_until grep 'trying again' log
+        wait_until grep 'trying again' log
         kill "${workers[0]}"
         make_room_and_check 143
 }
@@ -82,7 +82,7 @@ fill_target() {
         for kind in --tries=1 --ordered; do
                 drmq-recv in -g "g${kind//=/}" "$kind" --lease 2s -e --to out --exec "cat; echo >>runs$kind" 2>"log$kind" 3>&- &
                 workers+=($!)
-                patience=60 wait_until grep 'max-partition-bytes' "log$kind"
+                wait_until grep 'max-partition-bytes' "log$kind"
         done
         let_time_pass 3 'longer than a lease'
         [ "$(wc -l <runs--tries=1)" = 1 ]
@@ -112,7 +112,7 @@ fill_target() {
         says 'stays paused on in until .* the disk is full'
         drmq-recv in -g g -e --to out --exec cat 2>log 3>&- &
         workers+=($!)
-        patience=60 wait_until grep 'is paused on in until' log
+        wait_until grep 'is paused on in until' log
         run ! grep resume log
         make_room_and_check
 }

@@ -5,6 +5,7 @@
 # `make install` stands in for the packages; tests/package follows the installation with real ones.
 
 load ../../lib/drmq
+use_real_jq
 load ../../lib/follow
 
 root=$BATS_TEST_DIRNAME/../../..

@@ -4,6 +4,7 @@
 # What the pages and the README show, as it is typed there.
 
 load ../../lib/drmq
+use_real_jq
 
 setup_file() { start_drmqd; }
 teardown_file() { stop_drmqd; }

@@ -26,7 +26,7 @@ bench() {
 start_bench() {
         drmq-bench "$1" "$topic" --json --progress "${@:2}" >result 2>errors 3>&- &
         child=$!
-        patience=30 wait_until has_messages
+        wait_until has_messages
 }
 
 finish_bench() { # STATUS
@@ -86,7 +86,7 @@ has_messages() { [ "$(stored)" -gt "${1:-1}" ]; }
         # Progress lines are a second apart, so 100 messages fall due. A closed loop would count one slow message.
         wait_until has_lines errors $(($(wc -l <errors) + 2))
         kill -CONT "$(cat "$(drmqd_dir)/pid")"
-        patience=30 wait_until has_messages $(($(stored) + 100))
+        wait_until has_messages $(($(stored) + 100))
         kill -TERM "$child"
         finish_bench 143
         result_has ".messages == $(stored) and .longest_stall_usec >= 500000"

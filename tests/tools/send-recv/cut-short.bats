@@ -78,7 +78,7 @@ teardown() {
         kill -STOP "$(cat "$(drmqd_dir)/pid")"
         seq 4 300000 >&5 # more than the pipe holds
         is_ended() { ! kill -TERM "$worker" 2>/dev/null || is_gone "$worker"; }
-        wait_until is_ended || true
+        wait_within 10 is_ended || true
         kill -CONT "$(cat "$(drmqd_dir)/pid")"
         worker_exits 143
         grep -E 'Resume at line 4, .* Up to [0-9]+ messages from there on may be stored already' err

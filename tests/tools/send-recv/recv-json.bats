@@ -27,6 +27,7 @@ quickly() { timeout --signal=KILL 15 "$@"; }
 }
 
 @test "--json groups repeated headers in order of first occurrence" {
+        use_real_jq
         drmq-send "$topic" -H b=1 -H aa=2 -H b=3 -H a=4 -H aa=5 -H b=6 x y
         drmq-send "$topic" -H z=7 z
         all_of "$topic" --json | jq -c .headers | diff - <(printf '%s\n' \

@@ -122,9 +122,9 @@ follow() {
 @test "follows: what is sent is printed at once" {
         drmq-send "$topic" first
         follow
-        wait_until has_lines "$out" 1
+        wait_within 10 has_lines "$out" 1
         drmq-send "$topic" second
-        wait_until has_lines "$out" 2
+        wait_within 10 has_lines "$out" 2
         kill -TERM $!
         wait $!
         cmp "$out" <(printf 'first\nsecond\n')
@@ -137,7 +137,7 @@ follow() {
         exec 5<"$BATS_TEST_TMPDIR/pipe"
         read -r _ <&5
         is_gone() { ! kill -TERM $! 2>/dev/null; } # one that comes before the last was seen is none
-        wait_until is_gone
+        wait_within 10 is_gone
         exec 5<&-
 }
 

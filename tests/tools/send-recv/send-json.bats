@@ -126,7 +126,7 @@ send_within() { # MEGABYTES
         exec 7>in
         for part in $'{"value":"a"}\n' $'{\n "value": "b"\n}' '[{"value":"c"}' ',{"value":"d"}'; do
                 printf %s "$part" >&7
-                wait_until has_lines offsets $((++n))
+                wait_within 10 has_lines offsets $((++n))
         done
         echo ']' >&7
         exec 7>&-

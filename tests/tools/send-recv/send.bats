@@ -75,6 +75,7 @@ teardown_file() { stop_drmqd; }
 }
 
 @test "--json: members become parts of the message" {
+        use_real_jq
         drmq-send "$topic" --json <<-END
                 {"value":"v","key":"k","headers":{"a":"1","b":null,"c":["x","y"]},"timestamp":1234}
 
@@ -244,7 +245,7 @@ teardown_file() { stop_drmqd; }
         seq 1000 >"$BATS_TEST_TMPDIR/in"
         drmq-send "$topic" --rate 5 <"$BATS_TEST_TMPDIR/in" &
         has_begun() { [ -n "$(all_of "$topic" 2>/dev/null)" ]; }
-        wait_until has_begun
+        wait_within 10 has_begun
         kill -TERM $!
         wait $! || status=$?
         [ "$status" = 143 ]
@@ -335,6 +336,7 @@ teardown_file() { stop_drmqd; }
 }
 
 @test "--task names each job, also one that has headers of its own" {
+        use_real_jq
         drmq-send named --task nightly -H a=1 one
         echo '{"value":"two","headers":{"b":"2"}} {"value":"three"}' | drmq-send named --json --task 'große Tour' -H a=1 --keep-result 1s
         diff <(all_of named --json | jq -c .headers) - <<'END'

@@ -41,7 +41,7 @@ teardown() {
         drmqctl config set log.max_bytes 4M
         seq -f %0999g 8000 >input
         is_full() { drmq-send filler --timeout 2s <input 2>&1 | grep log.max_bytes; }
-        patience=60 wait_until is_full
+        wait_until is_full
         run_timeout drmq-send filler --timeout 3s <input
         says 'Topic filler: .*log.max_bytes'
         [[ $stderr != *'buffer is full'* ]]

@@ -30,6 +30,7 @@ set_limit() {
 send_atomic() { printf '%s\n' '{"value": "a", "ttl_ms": 3600000}' '{"value": "b"}' | drmq-send "$@" --json --atomic; }
 
 @test "the tools name the transaction that holds back a reader, and abort it" {
+        use_real_jq
         echo before | drmq-send "$topic"
         drmq-recv "$topic" -g work -n 1
         open_transaction "$topic"
