@@ -22,7 +22,7 @@ set -euo pipefail
 build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
         zlib1g-dev libjansson-dev libssl-dev libedit-dev libmicrohttpd-dev libgnutls28-dev libwslay-dev
         libcurl4-openssl-dev libexpat1-dev libjose-dev)
-check=(bats curl g++ git iproute2 jq kcat mold openssl perl procps python3 systemd strace tzdata zstd)
+check=(bats curl g++ git gojq iproute2 jq kcat mold openssl perl procps python3 systemd strace tzdata zstd)
 dashboard=(esbuild node-react node-react-dom)
 browser=(chromium nginx-light)
 # Node.js from elsewhere includes npm, and conflicts with Debian's.

@@ -8,10 +8,10 @@ tests: all $(unit_tests) $(replays) $(planted_daemon) $(manager)
 
 # Suites find what to test in $DRMQ_BUILD, and the tools on the PATH.
 test_environment = DRMQ_BUILD='$(abspath $(B))' PATH='$(abspath $(B))/bin':"$$PATH"
-# What watches every access takes several times as long.
-test_environment += $(if $(SANITIZE),DRMQ_TEST_TIMEOUT=300)
-# Takes the tests and their environment; see tests/runner/README.md.
-run_tests = $(quiet)tests/runner/run.py --jobs $(TEST_JOBS) $(extra_jobs) $(TEST_FLAGS) $(test_environment) $(2) $(or $(TESTS),$(1))
+# Sanitized programs take several times as long.
+test_environment += $(if $(SANITIZE),DRMQ_TIME_FACTOR=10)
+# Takes the tests, their environment and options of the runner; see tests/runner/README.md.
+run_tests = $(quiet)tests/runner/run.py --jobs $(TEST_JOBS) $(extra_jobs) $(TEST_FLAGS) $(3) $(test_environment) $(2) $(or $(TESTS),$(1))
 lint check-interop: export DRMQ_FILE_TIMEOUT ?= 3600
 check-upgrade: export DRMQ_FILE_TIMEOUT ?= 1800
 check-seeds check-valgrind coverage: export DRMQ_FILE_TIMEOUT ?= 14400
@@ -23,30 +23,26 @@ parallel_goals := $(addprefix parallel-,all tests quick-tests unit-programs)
 $(parallel_goals): parallel-%:
 	$(quiet)$(if $(filter -j%,$(MAKEFLAGS)),:,$(MAKE) --no-print-directory -j$$(nproc) $* DASHBOARD=no </dev/null)
 
-# These programs sweep through faults or seeds, and take the longest.
-sweeps := %/replay-index $(addprefix %/test-,accept-loss balancer birth broker-group broker-limits broker-retention \
-  broker-snapshot client-roster client-sharer cluster-space commit-journal distance fd-cache full-disks group group-model install \
-  node-removal raft-random receive rot sectors shard-group shard-install shard-log shard-replicas ship tokens truncate verify weak-cluster)
-unit_programs := $(filter $(sweeps),$(unit_tests) $(replays)) $(filter-out $(sweeps),$(unit_tests) $(replays))
-# UNITS=quick leaves out the sweeps, and the folders whose tests run whole nodes or logs.
-ifeq ($(UNITS),quick)
-unit_programs := $(filter-out $(sweeps) $(foreach f,api broker client cluster log shard,$(B)/tests/unit/$(f)/%),$(unit_programs))
-endif
+# tier NAME: the files of exactly that tier in tests/tiers. A C file stands for its program.
+tier = $(patsubst tests/unit/%.c,$(B)/tests/unit/%,$(patsubst tests/fuzz/fuzz-%.c,$(B)/tests/fuzz/replay-%, \
+  $(shell awk '$$1 == "$(1)" { print $$2 }' tests/tiers)))
+unit_programs := $(unit_tests) $(replays)
+runner_suites := $(sort $(wildcard tests/runner/*.bats tests/soak/*.bats))
+# These need only the build and Debian packages. The suites come first, because they are the longest.
+local_tests := $(sim_suites) $(tool_suites) $(runner_suites) $(unit_programs)
+later_tests := $(if $(wildcard tests/tiers),$(call tier,ci) $(call tier,release))
+quick_tests := $(filter-out $(later_tests),$(local_tests))
 
-# `make check` leaves those programs and these suites to `make check-sweeps`.
-sweep_suites := tests/sim/sim.bats $(patsubst %,tests/tools/%.bats,manual/docs data/golden data/snapshot data/offline \
-  cluster/cluster-shards ctl/apply ctl/completion daemon/systemd send-recv/cut-short) $(wildcard tests/runner/*.bats)
 .PHONY: quick-tests check-sweeps
-quick-tests: all $(filter-out $(sweeps),$(unit_programs)) $(filter $(unit_programs),$(TESTS)) $(planted_daemon) $(manager)
+quick-tests: all $(filter $(unit_programs),$(quick_tests) $(TESTS)) $(planted_daemon) $(manager)
 check-sweeps: deps-check parallel-tests tests
-	$(call run_tests,$(sweep_suites) $(filter $(sweeps),$(unit_programs)))
+	$(call run_tests,$(filter $(later_tests),$(local_tests)))
 
-# The longest suites start first, so that no core is idle at the end. More jobs fill the time in which they wait.
+# More jobs than cores fill the time in which the suites wait.
 check check-sweeps: TEST_JOBS = $(shell echo $$(($$(nproc) + 1)))
 check: extra_jobs = $(if $(filter file,$(origin TEST_JOBS)),--extra-jobs $$(nproc))
 check: deps-check parallel-quick-tests quick-tests
-	$(call run_tests,$(filter-out $(sweep_suites) $(sweeps),$(sim_suites) $(tool_suites) $(runner_suites) $(unit_programs)))
-runner_suites := $(sort $(wildcard tests/runner/*.bats tests/soak/*.bats))
+	$(call run_tests,$(quick_tests),,$(if $(TESTS),,--require check))
 .PHONY: check-runner
 check-runner: deps-check product
 	$(call run_tests,$(runner_suites))
@@ -84,6 +80,7 @@ check-crash: deps-more all $(planted_daemon) $(manager)
 .PHONY: check-gateway
 check-gateway: dashboard-checkers product
 	@make/deps.sh manual
+	@tests/lib/promtool.sh --fetch prometheus >/dev/null
 	$(call run_tests,$(sort $(wildcard tests/gateway/*.bats)))
 
 .PHONY: check-kafka deps-kafka
@@ -134,7 +131,8 @@ check-model: deps-model product
 
 # See tests/bystanders/README.md. Either default has every event.
 FIRST_SEED ?= 1
-SEEDS ?= $(if $(SANITIZE),$(shell seq -f %gof5 5),$(shell seq $(FIRST_SEED) $$(($(FIRST_SEED) + 29))))
+N_SEEDS ?= 30
+SEEDS ?= $(if $(SANITIZE),$(shell seq -f %gof5 5),$(shell seq $(FIRST_SEED) $$(($(FIRST_SEED) + $(N_SEEDS) - 1))))
 previous_release := $(lastword $(RELEASES))
 .PHONY: check-bystanders deps-bystanders
 deps-bystanders: deps-check deps-clients
@@ -190,6 +188,11 @@ check-cluster: deps-more deps-kafka all $(planted_daemon)
 check-mirror: deps-more all release
 	$(call run_tests,$(sort $(wildcard tests/mirror/*.bats)),DRMQ_RELEASES='$(abspath $(RELEASES:%=build/release/%))')
 
+# The tests of the releases install it again unless the stamp is a copy of the lock file.
+build/oidc-provider/installed: $(addprefix tests/lib/oidc/,package.json package-lock.json .npmrc) | deps-kafka
+	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent && cp package-lock.json $(@F)
+check-clients check-interop check-security check-upgrade check-volumes: build/oidc-provider/installed
+
 .PHONY: check-security
 check-security: deps-more deps-kafka all build/kafka-node/installed
 	$(call run_tests,$(sort $(wildcard tests/security/*.bats)))
@@ -199,7 +202,7 @@ release: deps-more
 	$(quiet)for r in $(RELEASES); do tests/upgrade/build-release.sh $$r build/release/$$r || exit; done
 # SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
 # without_COMMIT lists the suites for features that a release lacks, or for changes that it already has.
-without_5542c23f := job-ids setup split no-overlap
+without_5542c23f := job-ids history-shares turns no-overlap setup split
 without_9354c140 := job-ids setup split
 without_a4424656 := level-12 history-shares turns setup split
 without_c129406b := job-ids runs level-12 history-shares turns setup split libraries-outbox% libraries-workers%
@@ -220,6 +223,7 @@ deps-systemd: deps-check deps-clients
 	@make/deps.sh systemd
 check-systemd: deps-systemd $(if $(from_build),product,deb)
 	@bash -c '. tests/cold/stores.bash && store_install minio'
+	@tests/lib/promtool.sh --fetch prometheus >/dev/null
 	$(call run_tests,$(systemd_suites),DRMQ_INSTALL='$(DRMQ_INSTALL)')
 
 # See "Tests" in docs/containers.md.
@@ -229,7 +233,7 @@ check-containers: deps-check product $(if $(DRMQ_PREBUILT),dashboard)
 	@tests/lib/promtool.sh --fetch prometheus >/dev/null
 	@tests/containers/fetch-tools.sh build/containers
 	$(quiet)$(test_environment) tests/containers/build-image.sh build/containers
-	$(quiet)$(test_environment) tests/containers/run.sh $(or $(TESTS),$(sort $(wildcard tests/containers/*.bats)))
+	$(call run_tests,$(sort $(wildcard tests/containers/*.bats)),DRMQ_CONTAINERS='$(abspath build/containers)')
 
 # Everything that CI runs or has no time for; see tests/runner/README.md.
 .PHONY: check-release
@@ -253,7 +257,7 @@ check-threads-library:
 	$(quiet)build/sanitize-thread/tests/unit/api/test-api-threads
 # All but the test of the test harness, which starts itself anew to fail and crash on purpose.
 check-valgrind: deps-more $(unit_tests)
-	$(call run_tests,$(filter-out %/test-test,$(unit_tests)),DRMQ_TEST_TIMEOUT=600 DRMQ_TEST_WRAPPER='valgrind -q --error-exitcode=99 --leak-check=full')
+	$(call run_tests,$(filter-out %/test-test,$(unit_tests)),DRMQ_TIME_FACTOR=20 DRMQ_TEST_WRAPPER='valgrind -q --error-exitcode=99 --leak-check=full')
 
 # `make COVERAGE=1 coverage`: all tests, then the part of each file's lines that they ran, least first.
 .PHONY: coverage

@@ -6,7 +6,7 @@
 
 eval "flags=(${LINT_CFLAGS:?is set by make lint})"
 
-files '*.h' | while read -r header; do
+changed_files lib/base/macro.h '*.h' | while read -r header; do
         output=$(echo "#include \"$header\"" | "${CC:-cc}" "${flags[@]:?}" -Werror -fsyntax-only -x c - 2>&1) ||
                 echo "$header: $(grep -m 1 error <<<"$output")"
 done | rule "each header compiles alone"

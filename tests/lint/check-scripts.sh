@@ -3,8 +3,8 @@
 . "$(dirname "$0")/tap.bash"
 need shellcheck
 
-mapfile -t scripts < <(files '*.sh' '.ci/run')
-mapfile -t suites < <(files '*.bats' '*.bash')
+mapfile -t scripts < <(changed_files .shellcheckrc '*.sh' .ci/run 'tests/lib/fast/*' 'tests/lib/scaled/*')
+mapfile -t suites < <(changed_files .shellcheckrc '*.bats' '*.bash')
 
 { [ ${#scripts[@]} -eq 0 ] || shellcheck --format=gcc --external-sources --source-path=SCRIPTDIR "${scripts[@]}" || true; } |
         rule "shellcheck finds nothing in scripts"

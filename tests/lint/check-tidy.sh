@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs clang-tidy on every C file, headers and tests included, except those of the first release.
+# Runs clang-tidy on the C files that have changed since the last release, headers and tests included. The release check and
+# the soak run it on all. The files of the first release are exempt.
 . "$(dirname "$0")/tap.bash"
 need clang-tidy
 
@@ -14,7 +15,7 @@ flags+=(-Xclang -analyzer-config -Xclang "max-nodes=$budget")
 # Each process takes the next file when it is done, so that no core is idle before the end.
 # shellcheck disable=SC2016 # expanded by the inner shell
 tidy='output=$(clang-tidy --quiet "$0" -- -x c "$@" 2>&1) || grep -E error <<<"$output" || echo "$0: $output"'
-files '*.[ch]' | grep -vxFf "$exempt" | xargs -d '\n' -P "$(nproc)" -I '{}' bash -c "$tidy" '{}' "${flags[@]:?}" |
+changed_files '*.clang-tidy' '*.[ch]' | grep -vxFf "$exempt" | xargs -rd '\n' -P "$(nproc)" -I '{}' bash -c "$tidy" '{}' "${flags[@]:?}" |
         rule "clang-tidy finds nothing in new C files"
 
 finish

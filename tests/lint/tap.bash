@@ -52,6 +52,19 @@ files() {
         fi
 }
 
+# changed_files SETTINGS PATTERN...: those files that have changed since the last release, for a slow check. It prints all of them
+# in the release check and the soak, if the file SETTINGS has changed, or if the tree lacks that commit.
+changed_files() {
+        local release
+
+        release=$(sed -n 's/^RELEASES := .* //p' Makefile)
+        if [ -z "${DRMQ_LONG-}${DRMQ_DEEP-}" ] && git diff --quiet "$release" -- "$1" 2>/dev/null; then
+                files "${@:2}" | grep -xFf <(git diff --name-only --no-renames "$release" && git ls-files --others --exclude-standard) || true
+        else
+                files "${@:2}"
+        fi
+}
+
 finish() {
         exec 2>&1
         wait "$errors_pid"

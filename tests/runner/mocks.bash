@@ -8,7 +8,7 @@ lib=$BATS_TEST_DIRNAME/../lib
 
 setup() {
         cd "$BATS_TEST_TMPDIR"
-        unset DRMQ_MAY_SKIP DRMQ_BUILD DRMQ_FILE_TIMEOUT
+        unset DRMQ_MAY_SKIP DRMQ_BUILD DRMQ_FILE_TIMEOUT DRMQ_TIME_FACTOR
         # The mock bats files are shell scripts.
         mock bin/bats 'exec bash "${!#}"'
         PATH=$PWD/bin:$PATH
@@ -21,6 +21,8 @@ mock() { # FILE SCRIPT
 }
 
 passes() { mock "$1" "set -e; echo 1..1; ${2-:}; echo ok 1"; }
+
+commit() { git add . && git -c user.name=test -c user.email=test@localhost commit -qm test --allow-empty; }
 
 # What bats prints for a case that has missed a deadline.
 late="printf '%s\\n' 'not ok 1 race' '# (in test file a.bats, line 3)' '#   \`wait_until false'\\'' failed with status 124'"

@@ -6,8 +6,6 @@
 load ../lib/drmq
 load mocks
 
-commit() { git add . && git -c user.name=test -c user.email=test@localhost commit -qm test --allow-empty; }
-
 # Enters a new repository. The mock tests log to $runs, which is outside it.
 enter_tree() {
         unshare --mount true || skip "recording reads needs root"
@@ -111,7 +109,7 @@ only_runs() {
 mock_make() {
         local file
 
-        for file in make/deps.sh tests/lib/promtool.sh debian/rules build/jq/bin/jq; do mock "$file" :; done
+        for file in make/deps.sh tests/lib/promtool.sh debian/rules; do mock "$file" :; done
         mock ../bin/nice 'exec "${@:3}"'
         mock ../bin/make 'shift; echo "make $* ${TESTS-}${STEPS-}" >>$runs; flags=${!#}; test=build/$1.bats
                 [ ! -e "build/$1.broken" ] || exit 2
@@ -129,6 +127,7 @@ release() { : >"$runs" && TESTS=a STEPS=a TEST_FLAGS=--repeat tests/runner/relea
         # The target stops where it would begin to build.
         real_make=$(command -v make)
         release_files() { "$real_make" -s -f make/release.mk release-files MAKE='echo building; exit 9;' "$@"; }
+        echo 'release build/check-interop.bats' >tests/tiers
         mock_make
 
         run -2 release no-such-step
@@ -176,15 +175,20 @@ release() { : >"$runs" && TESTS=a STEPS=a TEST_FLAGS=--repeat tests/runner/relea
         run ! release_files
         [[ $output == *'uncommitted changes'* && $output != *building* ]]
 
+        echo 'release tests/forgotten.bats' >>tests/tiers
+        commit
+        run -1 release
+        [[ $output == *'No pass is recorded'*'FAILED: tests/forgotten.bats: has not run'* ]]
+
         passes build/fuzz.bats "if mkdir ../was-late; then $late; exit 1; fi"
         run -1 release fuzz
 }
 
-@test "each soak has new seeds, and keeps the findings of earlier ones" {
+@test "each soak has new seeds, takes a fixed time, and keeps the findings of earlier ones" {
         enter_tree
         cp "$BATS_TEST_DIRNAME/../soak/soak.sh" tests/soak
         mock_make
-        unset SOAK_FIRST
+        unset SOAK SOAK_FIRST
 
         touch ../check-new-seeds.fails
         run -1 tests/soak/soak.sh
@@ -193,8 +197,11 @@ release() { : >"$runs" && TESTS=a STEPS=a TEST_FLAGS=--repeat tests/runner/relea
         run -0 tests/soak/soak.sh seeds
         mapfile -t seeds < <(grep -oP '^make check-new-seeds FIRST_SEED=\K\d+' "$runs")
         [ "${seeds[1]}" -gt "${seeds[0]}" ]
-        grep "^make check-model MODEL=[0-9a-z]*:${seeds[0]} " "$runs"
+        # The searches share the default of two hours, unless only one of them runs.
+        grep "^make check-model MODEL=1800s:${seeds[0]} " "$runs"
+        [ "$(grep -oP '^make check-new-seeds .*SOAK_SECONDS=\K\d+' "$runs" | xargs)" = '1800 7200' ]
         [[ $output == *"make soak STEPS=seeds SOAK_FIRST=${seeds[0]}"* ]]
         grep 'not ok 1 race' "$(cut -d , -f 1 build/soak/findings)"
+        SOAK=soon run -2 tests/soak/soak.sh
         SOAK_FIRST=x run -2 tests/soak/soak.sh
 }

@@ -18,6 +18,8 @@ sanitized-simulator   idle   check-seeds check-sim
 model                 cores  MODEL=2min check-model check-matrix
 sanitized-unit        cores  check-unit
 interop               cores  check-interop
+containers            cores  check-containers
+ports                 cores  PORT_TESTS=base/test-crc32c check-ports
 sanitized-suites      fill   check-gateway check-kafka check-security
 sanitized-bystanders  half   check-bystanders
 suites                fill   DRMQ_LONG=1 $(echo check-{crash,storage,volumes,cluster,systemd,clients,mirror,cold,package,optimized,sqs,upgrade,tools,runner})" "$@"
@@ -26,13 +28,14 @@ commit=$(git rev-parse HEAD)
 is_unchanged() { [ "$(git rev-parse HEAD && git status --porcelain --untracked-files=normal || echo unknown)" = "$commit" ]; }
 obstacle=
 is_unchanged || obstacle='the tree has uncommitted changes'
-[ "${#steps[@]}" = "${#rows[@]}" ] || obstacle='only some steps were selected'
+required=(--require=release)
+[ "${#steps[@]}" = "${#rows[@]}" ] || obstacle='only some steps were selected' required=()
 
 run_steps build/check-release reuse
 
 [ -n "$obstacle" ] || is_unchanged || failed+=('all, because the tree has changed meanwhile')
 status=0
-summary=$(summarize_steps) || status=1
+summary=$(summarize_steps "${required[@]}") || status=1
 if [ "$status" != 0 ]; then
         ! is_unchanged || rm -rf "${records:?}/$commit"
         echo 'No pass is recorded.'

@@ -5,18 +5,20 @@
 import argparse
 import fcntl
 import json
-import math
 import os
 import re
 import signal
 import sys
 import tempfile
 import time
-from dataclasses import dataclass
+from collections import Counter
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+import network
 import supervise
 from passes import Passes
+from tiers import TIERS, Tiers, source_of
 from verdict import Verdict, evaluate, has_ended_with_failure
 
 COLUMNS = ("test", "wall_seconds", "cpu_seconds", "passed", "skipped", "failed", "repeated", "failures")
@@ -33,14 +35,21 @@ class Test:
     path: str
     settings: dict[str, str]
     first_failures: str = ""
+    is_apart: bool = True
 
     @property
     def name(self) -> str:
         return f"{self.path} {self.settings.get('DRMQ_TEST_VARIANT', '')}".strip()
 
 
+def time_factor(environment: dict[str, str]) -> int:
+    if not re.fullmatch(r"[1-9]\d{0,2}", factor := environment.get("DRMQ_TIME_FACTOR", "1")):
+        sys.exit(f'DRMQ_TIME_FACTOR must be a whole number from 1 to 999, not "{factor}".')
+    return int(factor)
+
+
 class Attempt:
-    def __init__(self, test: Test, passes: Passes | None) -> None:
+    def __init__(self, test: Test, passes: Passes | None, ports: str) -> None:
         self.test, self.passes = test, passes
         self.started, self.began = time.monotonic(), time.time()
         self.temporary = tempfile.TemporaryDirectory(prefix="drmq-runner-")
@@ -55,11 +64,11 @@ class Attempt:
         self.reports = directory / "crashes.d"
         self.reports.mkdir()
         self.reports.chmod(0o1733)
-        self.environment = INHERITED | test.settings | {"DRMQ_CRASH_LOG": str(self.files[2])}
-        self.limit = float(self.environment.get("DRMQ_FILE_TIMEOUT", 900))
+        self.environment = INHERITED | test.settings | {"DRMQ_CRASH_LOG": str(self.files[2]), "DRMQ_PORT_COUNTER": ports}
+        self.limit = float(self.environment.get("DRMQ_FILE_TIMEOUT", 900)) * time_factor(self.environment)
         self.is_stopped, self.output = False, ""
         self.pid = supervise.start([str(Path(__file__).with_name("start.sh")), test.path], self.environment, directory,
-                                   self.limit, passes is not None)
+                                   self.limit, passes is not None, test.is_apart)
 
     def stop_if_lingering(self) -> None:
         """A failed case does not stop its background processes, and bats would wait for them until the time limit."""
@@ -136,28 +145,19 @@ def excerpt(output: str) -> list[str]:
     return re.findall(pattern, output, re.M)[:8]
 
 
-def omit(tests: list[Test], results: Path) -> None:
-    text = f"NOT RUN, for lack of time ({len(tests)}): " + ", ".join(test.name for test in tests)
-    print(text)
-    with results.with_suffix(".omitted").open("a") as file:
-        print(text, file=file)
-
-
 def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path,
-        passes: Passes | None = None, start_before: float = math.inf) -> list[tuple[Test, Verdict, Row]]:
+        passes: Passes | None = None) -> list[tuple[Test, Verdict, Row]]:
     stop_signals = {number for number in supervise.STOP_SIGNALS if signal.getsignal(number) != signal.SIG_IGN}
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_BLOCK, stop_signals | {signal.SIGCHLD})
     waiting, finished, load = list(tests), [], Load()
     running: dict[int, Attempt] = {}
+    # See tests/lib/free-ports.pl.
+    ports = tempfile.NamedTemporaryFile(prefix="drmq-ports-")
 
     while waiting or running:
         if waiting and (len(running) < jobs or (load.has_room() and len(running) < jobs + extra_jobs)):
-            attempt = Attempt(waiting.pop(0), passes)
+            attempt = Attempt(waiting.pop(0), passes, ports.name)
             running[attempt.pid] = attempt
-            if waiting and time.monotonic() >= start_before:
-                omit(waiting, results)
-                waiting = []
             continue
         for attempt in running.values():
             attempt.stop_if_lingering()
@@ -179,7 +179,18 @@ def run(tests: list[Test], jobs: int, extra_jobs: int, results: Path,
     return finished
 
 
-def summarize(rows: list[Row], failed_steps: list[str]) -> int:
+def print_suite_times(rows: list[Row]) -> None:
+    seconds: dict[str, float] = {}
+    n_files: Counter[str] = Counter()
+    for row in rows:
+        suite = source_of(row["test"]).removeprefix("tests/").split("/")[0]
+        seconds[suite] = seconds.get(suite, 0) + float(row["cpu_seconds"])
+        n_files[suite] += 1
+    for suite in sorted(seconds, key=lambda suite: -seconds[suite]):
+        print(f"{seconds[suite]:7.0f} s of CPU time in {n_files[suite]:3} files of {suite}")
+
+
+def summarize(rows: list[Row], failed_steps: list[str], not_run: list[str]) -> int:
     passed, skipped, failed = (sum(int(row[column]) for row in rows) for column in ("passed", "skipped", "failed"))
     for label, column in (("Repeated after a failure", "repeated"), ("FAILED", "failures")):
         for row in rows:
@@ -187,10 +198,12 @@ def summarize(rows: list[Row], failed_steps: list[str]) -> int:
                 print(f"{label}: {row['test']}: {row[column]}")
     for step in failed_steps:
         print(f"FAILED step: {step}")
+    for name in not_run:
+        print(f"FAILED: {name}: has not run")
     if skipped:
         print(f"{skipped} skipped")
     # A step usually fails because a test did, which must not count twice.
-    failed = failed or len(failed_steps)
+    failed = failed + len(not_run) or len(failed_steps)
     print(f"{passed} passed, {failed} failed")
     return 1 if failed or not rows else 0
 
@@ -201,8 +214,8 @@ def main() -> int:
     parser.add_argument("--jobs", type=int, default=len(CORES), help="files to run at once")
     parser.add_argument("--extra-jobs", type=int, default=0, help="additional files to run while the cores are idle")
     parser.add_argument("--repeat", action="store_true", help="repeat a file once, alone, if it only missed deadlines")
-    parser.add_argument("--start-within", type=float, default=math.inf, metavar="SECONDS",
-                        help="after this time, start only one more file, and list the others as not run")
+    parser.add_argument("--up-to", choices=TIERS, help="leave out the files that tests/tiers gives a later tier")
+    parser.add_argument("--require", choices=TIERS, help="fail if a file of this tier or an earlier one has not run")
     parser.add_argument("--passes", type=Path, metavar="DIRECTORY",
                         help="store passes there, and skip the files that have passed with the same inputs; needs root")
     parser.add_argument("--times", type=Path, metavar="FILE", help="append the time of the whole run to FILE")
@@ -210,12 +223,23 @@ def main() -> int:
     parser.add_argument("--enqueue", type=Path, metavar="FILE", help="add the tests to FILE instead of running them")
     parser.add_argument("--queue", type=Path, metavar="FILE", help="run the tests in FILE")
     parser.add_argument("--summary", nargs="*", metavar="FAILED_STEP", help="only summarize the recorded results")
+    parser.add_argument("--suite-times", action="store_true", help="only print the recorded CPU time of each suite")
     options = parser.parse_args()
     sys.stdout = open(1, "w", buffering=1, errors="replace", closefd=False)
 
+    tiers = Tiers()
+
+    def conclude(rows: list[Row], failed_steps: list[str]) -> int:
+        # The totals of the release check put the step before each name.
+        names = (row["test"].rpartition(": ")[2] for row in rows)
+        return summarize(rows, failed_steps, tiers.missing(names, options.require) if options.require else [])
+
     recorded = update_results(options.results)
+    if options.suite_times:
+        print_suite_times(list(recorded.values()))
+        return 0
     if options.summary is not None:
-        return summarize(list(recorded.values()), options.summary)
+        return conclude(list(recorded.values()), options.summary)
     settings = dict(word.split("=", 1) for word in options.words if "=" in word)
     tests = [Test(word, settings) for word in dict.fromkeys(options.words) if "=" not in word]
     if options.queue:
@@ -226,10 +250,19 @@ def main() -> int:
         parser.error("--jobs must be at least 1")
     if options.passes and os.geteuid() != 0:
         parser.error("--passes needs root, to record which files the tests read")
+    if options.up_to:
+        tests = [test for test in tests if tiers.is_in(test.path, options.up_to)]
     if options.enqueue:
         with options.enqueue.open("a") as file:
             file.writelines(json.dumps([test.path, test.settings]) + "\n" for test in tests)
         return 0
+
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    if not network.is_available():
+        print("This user cannot create network namespaces, so the tests share the machine's loopback.")
+    for test in tests:
+        time_factor(INHERITED | test.settings)
+        test.is_apart = network.is_available() and not tiers.is_online(test.path)
 
     began = time.monotonic()
     # The longest files start first, so that no core is idle at the end. Files without a time keep their order.
@@ -244,18 +277,17 @@ def main() -> int:
         known = recorded | reused
         update_results(options.results, *(known[test.name] for test in tests if test.name in known))
     tests, rows = [test for test in tests if test.name not in reused], []
-    start_before = began + options.start_within
-    for test, verdict, row in run(tests, options.jobs, options.extra_jobs, options.results, passes, start_before):
+    for test, verdict, row in run(tests, options.jobs, options.extra_jobs, options.results, passes):
         if options.repeat and verdict.may_repeat:
             print(f"Repeating {test.name} alone, because it only missed deadlines.")
-            [(_, _, row)] = run([Test(test.path, test.settings, row["failures"])], 1, 0, options.results)
+            [(_, _, row)] = run([replace(test, first_failures=row["failures"])], 1, 0, options.results)
         rows.append(row)
     if options.times:
         cpu = sum(float(row["cpu_seconds"]) for row in rows)
         with options.times.open("a") as file:
             print(options.results.stem, round(time.monotonic() - began), round(cpu), len(rows), len(reused), sep="\t",
                   file=file)
-    return summarize([*reused.values(), *rows], [])
+    return conclude([*reused.values(), *rows], [])
 
 
 if __name__ == "__main__":

@@ -1,10 +1,12 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The test runner and .ci/run, with mock tests.
+# The test runner, with mock tests.
 
 load ../lib/drmq
 load mocks
+
+tools=$(dirname "$(command -v drmqd)")
 
 # real_bats ARGUMENT...: calls the runner without the variables and the PATH of the bats that runs this file.
 real_bats() { env -i PATH=/usr/bin:/bin TMPDIR="$PWD" "$runner" "$@" 3>&-; }
@@ -62,7 +64,7 @@ suite() {
 
         passes b.sh 'tail -f /dev/null & echo $! >b.pid; wait'
         "$runner" b.sh 3>&- &
-        patience=60 wait_until test -s b.pid
+        wait_until test -s b.pid
         kill $!
         wait $! || code=$?
         [ "$code" = 1 ]
@@ -91,21 +93,21 @@ suite() {
 }
 
 @test "a file is repeated if each failed case ended with a missed deadline" {
-        suite a.bats 'patience=0 wait_until false' 'timeout 0.01 tail -f a.bats' 'run -0 timeout 0.01 tail -f a.bats' \
+        suite a.bats 'wait_within 0 false' 'timeout 0.01 tail -f a.bats' 'run -0 timeout 0.01 tail -f a.bats' \
                 'run timeout 0.01 tail -f a.bats; expect 0' 'cluster_setup; cluster_show() { :; }; x=$(cluster_until 0 false)' \
-                'cluster_setup; cluster_show() { :; }; cluster_found() { missed_deadline it; }; cluster_start 1' \
+                'cluster_setup; cluster_show() { :; }; cluster_node_start() { :; }; cluster_wait_healthy() { missed_deadline it; }; cluster_start 1' \
                 "PYTHONPATH=$lib python3 -Bc 'import waiting; waiting.until(lambda: False, 0)'" \
-                "echo see it | patience=0.01 $lib/terminal.pl cat" "perl -e 'kill ALRM => \$\$; <>'"
+                "echo see it | DRMQ_TIME_FACTOR=0 $lib/terminal.pl cat" "perl -e 'kill ALRM => \$\$; <>'"
         run -0 real_bats --repeat a.bats
         [[ ${lines[-2]} == "Repeated after a failure: a.bats: $(seq -s '; ' -f case%g 9)" ]]
 }
 
 @test "a diff, a count or an assertion is not repeated, whatever waits have failed beside it" {
         suite 1.bats 'diff <(seq 3) <(seq 2)'
-        suite 2.bats 'patience=0 wait_until false' '[ "$(seq 2 | wc -l)" = 3 ]'
+        suite 2.bats 'wait_within 0 false' '[ "$(seq 2 | wc -l)" = 3 ]'
         suite 3.bats "PYTHONPATH=$lib python3 -Bc 'import waiting; assert 2 == 3' 2>/dev/null"
-        suite 4.bats 'patience=0 wait_until false || true; patience=0 run ! wait_until false; false'
-        suite 5.bats 'set +e; patience=0 wait_until false; set -e; false'
+        suite 4.bats 'wait_within 0 false || true; run ! wait_within 0 false; false'
+        suite 5.bats 'set +e; wait_within 0 false; set -e; false'
         suite 6.bats $'run -0 missed_deadline it || true\nfalse'
         suite 7.bats "echo '  \`wait_until false'\\'' failed with status 124'; false"
         run -1 real_bats --repeat ./?.bats
@@ -131,6 +133,75 @@ suite() {
                 '@test nested {' helper ': ; }' '@test list {' : 'false && :' '}' '@test exit {' 'exit 3' '}' >a.bats
         run -1 real_bats a.bats
         [[ $output == *'helper'*'a.bats, line 3,'*'a.bats, line 6)'*'a.bats, line 10)'*'a.bats, line 13)'*'status 3'* ]]
+}
+
+@test "a failed case, a failed set-up and a file that hangs print the ends of their daemons' logs" {
+        printf '%s\n' "load $lib/drmq" 'setup_file() { start_drmqd; }' 'teardown_file() { stop_drmqd; }' \
+                'teardown() { rm -rf "$BATS_TEST_TMPDIR"/*; }' '@test good { seq 7000 7001 >"$BATS_TEST_TMPDIR/log"; }' \
+                '@test bad { drmqctl topics create shown; seq 1000 >"$BATS_TEST_TMPDIR/worker.log"; false; }' >case.bats
+        printf '%s\n' "load $lib/drmq" 'setup_file() { echo early >"$BATS_FILE_TMPDIR/log"; false; }' '@test none { :; }' >setup.bats
+        run -1 real_bats PATH="$tools:/usr/bin:/bin" case.bats setup.bats
+        [[ $output == *'Topic shown was created'* && $output == *$'# 999\n'* && $output == *'# early'* ]]
+        [[ $output != *$'# 900\n'* && $output != *7001* ]]
+
+        mock hangs.sh '(echo last words >&2; exec tail -f /dev/null) 2>daemon.err'
+        run -1 "$runner" DRMQ_FILE_TIMEOUT=2 hangs.sh
+        [[ $output == *'Still running: '*'last words'* ]]
+}
+
+@test "one factor scales the waits, timeout and the limit of a file, but not a short timeout" {
+        limit() { DRMQ_TIME_FACTOR=7 "$lib/scaled/timeout" "$@" sh -c 'tr "\0" " " </proc/$PPID/cmdline' | sed 's/ sh -c.*//'; }
+        [ "$(limit -k 5 --foreground 30)" = '/usr/bin/timeout -k 5 --foreground 210' ]
+        [ "$(limit 9)$(limit 20.5)" = '/usr/bin/timeout 9/usr/bin/timeout 20.5' ]
+
+        printf '%s\n' "load $lib/drmq" '@test a { f() { :; }; export -f f; timeout 10 bash -c f; [[ $(type -P timeout) == */scaled/* ]]; }' >a.bats
+        real_bats DRMQ_TIME_FACTOR=2 a.bats
+
+        # Each try takes a minute on the shell's clock.
+        tries() { SECONDS=$((SECONDS + 60)) && echo try && false; }
+        time_factor=1 run -124 wait_until tries
+        [ "$(grep -cx try <<<"$output")" = 1 ]
+        time_factor=4 run -124 wait_until tries
+        [ "$(grep -cx try <<<"$output")" = 4 ]
+        DRMQ_TIME_FACTOR=4 PYTHONPATH=$lib run -124 python3 -Bc 'import waiting; waiting.until(lambda: False, 0.01)'
+        [[ $output == *'After 0.04 s'* ]]
+
+        passes slow.sh ". $lib/waiting.bash; let_time_pass 1.5 'longer than the limit'; [ \$time_factor = 100 ]"
+        "$runner" DRMQ_FILE_TIMEOUT=1 DRMQ_TIME_FACTOR=100 slow.sh
+        run -1 "$runner" DRMQ_TIME_FACTOR=1.5 slow.sh
+        [[ $output == 'DRMQ_TIME_FACTOR must be a whole number'* ]]
+}
+
+@test "a filter that gojq rejects fails its file, unless the file uses the real jq" {
+        same='diff <(jq -n "{} | keys_unsorted") <(jq -n "{} | keys_unsorted")'
+        suite fast.bats "$same"
+        suite real.bats "use_real_jq; $same; [[ \$(jq --version) == jq-* ]]"
+        run -1 real_bats fast.bats real.bats
+        [[ $output == *'FAILED: fast.bats: gojq cannot run'* && ${lines[-1]} == '2 passed, 1 failed' ]]
+}
+
+@test "each file has a network of its own, unless it is online" {
+        unshare -rn true || skip 'there are no namespaces'
+        for name in a b online; do
+                passes $name.sh "readlink /proc/self/ns/net >$name.net; touch $name.began; id -u >$name.user
+                        perl -MIO::Socket::INET -e '\$s = IO::Socket::INET->new(Listen => 1, LocalAddr => q(127.0.0.1)) or die;
+                                IO::Socket::INET->new(q(127.0.0.1:) . \$s->sockport) or die'
+                        timeout 60 sh -c 'until [ -e a.began -a -e b.began ]; do sleep 0.02; done'"
+        done
+        mkdir tests
+        echo 'ci online.sh online' >tests/tiers
+        "$runner" --jobs 3 a.sh b.sh online.sh
+        [ "$(<online.net)" = "$(readlink /proc/self/ns/net)" ]
+        [ "$(sort -u ./*.net | wc -l)" = 3 ]
+        [ "$(<a.user)" = "$(id -u)" ]
+}
+
+@test "without network namespaces, the files run too, and get different ports" {
+        unshare -r true || skip 'there are no namespaces'
+        for n in 1 2 3 4; do passes $n.sh "$lib/free-ports.pl 1000 >$n.ports"; done
+        run -0 unshare -r sh -c 'echo 0 >/proc/sys/user/max_net_namespaces && exec "$@"' - "$runner" --jobs 4 ./?.sh
+        [[ ${lines[0]} == *'cannot create network namespaces'* ]]
+        [ "$(sort -u ./?.ports | awk '$1 < 32768' | wc -l)" = 4000 ]
 }
 
 @test "a daemon's crash fails the file, even if the test does not notice it" {
@@ -161,32 +232,4 @@ END
         for n in 0 1 2 3; do passes $n.bats "(ASAN_OPTIONS= ./daemon $(seq -s ' ' $n) || true) 2>/dev/null"; done
         run -1 "$runner" --jobs 1 ./?.bats
         [[ $output == *'ok   ./0.bats'*'#0 '*'FAILED: ./1.bats: '*heap-buffer-overflow*'2.bats: '*'shift of 3'*'3.bats: '*leaked* ]]
-}
-
-@test "CI continues after failures, lists them, and ends with the totals" {
-        install -D "$BATS_TEST_DIRNAME/../../.ci/run" .ci/run
-        cp "$BATS_TEST_DIRNAME/../../Makefile" .
-        for file in make/deps.sh tests/lib/promtool.sh tests/sqs/install.sh debian/rules build/bin/drmq-sim bin/micromamba; do mock "$file" :; done
-        mock bin/nice 'exec "${@:3}"'
-        ln -s "$BATS_TEST_DIRNAME" tests/runner
-        mock bin/make 'for word; do [[ $word != TEST_FLAGS=* ]] || export "$word"; done
-                [ ! -e "./$1.sh" ] || exec tests/runner/run.py $TEST_FLAGS "$1.sh"
-                [ ! -e "./$1.broken" ]'
-        for suite in check check-crash check-cluster check-bystanders check-matrix check-unit; do passes $suite.sh; done
-        run -0 .ci/run
-        [ "${lines[-1]}" = '6 passed, 0 failed' ]
-        [[ $output != *'NOT RUN'* ]]
-
-        CI_REPEAT_BEFORE_SECONDS=0 CI_START_BEFORE_SECONDS=0 run -0 .ci/run
-        [[ $output == *Summary*'NOT RUN'*sanitized*'NOT RUN'*'(1): check-cluster.sh'*'4 passed, 0 failed' ]]
-
-        touch lint.broken
-        run -1 .ci/run
-        [ "${lines[-1]}" = '6 passed, 1 failed' ]
-
-        flaky check.sh
-        flaky check-crash.sh
-        run -1 .ci/run
-        [[ $output == *Summary*'FAILED: check.sh: race'*'FAILED: check-crash.sh: race'*'FAILED step: '*'make lint'* ]]
-        [ "${lines[-1]}" = '4 passed, 2 failed' ]
 }

@@ -22,7 +22,3 @@ sanitize=('SANITIZE=address,undefined' 'CFLAGS=-Og -g1' CPPFLAGS= UNIT_CFLAGS=-O
 # The shim of a version manager takes ten times as long to start as Python does.
 python_directory=$(python3 -c 'import os, sys; print(os.path.dirname(sys.executable))')
 [ "$python_directory" = /usr/bin ] || PATH=$python_directory:$PATH
-
-# Debian's jq 1.6 spends a fifth of the slow suites' CPU time on starting. Version 1.7 starts ten times as fast.
-fast_jq=$PWD/build/jq/bin
-install_fast_jq() { [ -x "$fast_jq/jq" ] || micromamba create -y -q -p "${fast_jq%/bin}" -c conda-forge jq=1.7.1; }

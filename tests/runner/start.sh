@@ -11,6 +11,9 @@ read -ra wrapper <<<"${DRMQ_TEST_WRAPPER:-}"
 
 case $name in
 *.bats)
+        # A container's processes and mounts must end with its suite.
+        [[ $test != *tests/containers/* ]] || PATH=$PATH:/usr/sbin:$PWD/build/tools \
+                exec unshare --net --mount --pid --fork --kill-child --mount-proc bats --tap "$test"
         [[ $test == *tests/systemd/* ]] || exec bats --tap "$test"
         # The packaged tools have no crash log, so the journal shows whether a failure was a crash.
         # shellcheck disable=SC2016 # expanded in the container

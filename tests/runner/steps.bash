@@ -43,7 +43,7 @@ read_row() {
 build_steps() {
         local step goal
 
-        install_fast_jq && tests/lib/promtool.sh --fetch || return
+        tests/lib/promtool.sh --fetch || return
         for step in "${steps[@]}"; do
                 printf -- '---- for %s (at %d s)\n' "$step" "$SECONDS"
                 read_row "$step"
@@ -64,12 +64,12 @@ run_steps() {
         flock -n 8 || { echo 'A release check or a soak is already running in this tree.' >&2 && exit 1; }
 
         # A pass must mean the same everywhere, so the caller cannot narrow a step or have a file repeated.
-        unset STEPS TESTS TEST_FLAGS UNITS SEEDS SIM_SEEDS RELEASES BUILD SANITIZE COVERAGE PROFILE MODEL FIRST_SEED DEB_BUILD_OPTIONS \
+        unset STEPS TESTS TEST_FLAGS SEEDS SIM_SEEDS RELEASES BUILD SANITIZE COVERAGE PROFILE MODEL FIRST_SEED N_SEEDS DEB_BUILD_OPTIONS \
                 BIRTHS CUTS FILLS KILLS ROUNDS MAKEOVERRIDES "${!FUZZ_@}" "${!DRMQ_@}"
         make/deps.sh build check deb ci
         # shellcheck source=tests/runner/settings.bash
         . tests/runner/settings.bash
-        export PATH=$fast_jq:$PATH DRMQ_FILE_TIMEOUT=${file_timeout:?}
+        export DRMQ_FILE_TIMEOUT=${file_timeout:?}
 
         echo '==== build'
         if ! build_steps 2>&1 8>&- | tee "$records/build.log" | sed -uE '/^  [A-Z]+ +build\//d'; then
@@ -105,7 +105,7 @@ run_steps() {
         expand -t 24,34,48,60 "$records/times"
 }
 
-# Prints the failures and the totals. Fails if a step has failed.
+# summarize_steps [OPTION OF run.py]...: prints the failures and the totals. Fails if a step has failed.
 summarize_steps() {
         local step
 
@@ -114,5 +114,5 @@ summarize_steps() {
         for step in "${steps[@]}"; do
                 [ ! -e "$records/$step.tsv" ] || sed "1d; s/^/$step: /" "$records/$step.tsv" >>"$records/totals"
         done
-        tests/runner/run.py --results "$records/totals" --summary "${failed[@]}"
+        tests/runner/run.py --results "$records/totals" "$@" --summary "${failed[@]}"
 }

@@ -12,6 +12,7 @@ import traceback
 from pathlib import Path
 from typing import NoReturn
 
+import network
 from reads import Recorder
 
 STOP_SIGNALS = {signal.SIGHUP, signal.SIGINT, signal.SIGTERM}
@@ -58,10 +59,27 @@ def execute(command: list[str], environment: dict[str, str]) -> NoReturn:
     os.execve(command[0], command, environment)
 
 
-def supervise(command: list[str], environment: dict[str, str], directory: Path, limit: float, records: bool) -> int:
+def report_survivors(directory: Path) -> None:
+    """Names each process that still runs, and prints the end of the file that receives its errors."""
+    seen = {directory / "stderr"}
+    for pid in descendants():
+        with contextlib.suppress(OSError):
+            os.write(2, b"Still running: %.200s\n" % Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" "))
+            if (log := Path(f"/proc/{pid}/fd/2").readlink()) not in seen and log.is_absolute() and log.is_file():
+                seen.add(log)
+                with log.open("rb") as file:
+                    file.seek(max(log.stat().st_size - 8192, 0))
+                    os.write(2, b"".join(b"    %.400s\n" % line for line in file.read(8192).splitlines()[-25:]))
+
+
+def supervise(command: list[str], environment: dict[str, str], directory: Path, limit: float, records: bool,
+              is_apart: bool) -> int:
     # Daemons that lose their parent become children of this process, which can then end them and count their CPU time.
     libc = ctypes.CDLL(None)
     libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    # Entering a user namespace would clear this signal, so that comes first.
+    if is_apart:
+        network.enter()
     libc.prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
     signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
     # setsid() would also drop the terminal, but nice has no effect between sessions.
@@ -81,9 +99,7 @@ def supervise(command: list[str], environment: dict[str, str], directory: Path, 
         recorder.start()
     status = wait_for(test, limit)
     if status is None:
-        for pid in descendants():
-            with contextlib.suppress(OSError):
-                os.write(2, b"Still running: %.200s\n" % Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" "))
+        report_survivors(directory)
         with contextlib.suppress(OSError):
             os.killpg(test, signal.SIGTERM)
         wait_for(None, min(TEARDOWN_SECONDS, limit))
@@ -98,16 +114,18 @@ def supervise(command: list[str], environment: dict[str, str], directory: Path, 
     return TIMED_OUT if status is None else status
 
 
-def start(command: list[str], environment: dict[str, str], directory: Path, limit: float, records: bool) -> int:
+def start(command: list[str], environment: dict[str, str], directory: Path, limit: float, records: bool,
+          is_apart: bool) -> int:
     """Returns the pid of a process that exits with the command's status. The caller must have blocked SIGCHLD.
 
     The output is appended to the existing files "stdout" and "stderr" in the directory. If `records` is set, the file
-    "reads" there gets the list of files that the command has opened in the current directory and below.
+    "reads" there gets the list of files that the command has opened in the current directory and below. If
+    `is_apart` is set, the command has a network of its own.
     """
     pid = os.fork()
     if pid == 0:
         try:
-            os._exit(supervise(command, environment, directory, limit, records))
+            os._exit(supervise(command, environment, directory, limit, records, is_apart))
         finally:
             traceback.print_exc()
             os._exit(127)
