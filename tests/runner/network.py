@@ -14,7 +14,7 @@ SIOCSIFFLAGS, IFF_UP = 0x8914, 0x1
 
 
 def enter() -> None:
-    """A user other than root needs a user namespace too. It keeps the user's ids, and its privileges end at execve()."""
+    """A user other than root needs a user namespace too. The ids stay, and its privileges end at execve()."""
     user, group = os.geteuid(), os.getegid()
     if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET | (CLONE_NEWUSER if user else 0)) < 0:
         raise OSError(ctypes.get_errno(), "Cannot create a network namespace")

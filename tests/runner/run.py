@@ -64,7 +64,8 @@ class Attempt:
         self.reports = directory / "crashes.d"
         self.reports.mkdir()
         self.reports.chmod(0o1733)
-        self.environment = INHERITED | test.settings | {"DRMQ_CRASH_LOG": str(self.files[2]), "DRMQ_PORT_COUNTER": ports}
+        self.environment = INHERITED | test.settings
+        self.environment |= {"DRMQ_CRASH_LOG": str(self.files[2]), "DRMQ_PORT_COUNTER": ports}
         self.limit = float(self.environment.get("DRMQ_FILE_TIMEOUT", 900)) * time_factor(self.environment)
         self.is_stopped, self.output = False, ""
         self.pid = supervise.start([str(Path(__file__).with_name("start.sh")), test.path], self.environment, directory,

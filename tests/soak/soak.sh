@@ -41,4 +41,5 @@ for step in "${failed[@]}"; do
         echo "$directory/$step.log, of commit $(git describe --always --dirty): make soak STEPS=$step SOAK_FIRST=$first SOAK=$(((share + 59) / 60))min"
 done >>build/soak/findings
 [ ! -s build/soak/findings ] || { echo 'build/soak/findings lists the failures of all soaks:' && cat build/soak/findings; }
+# shellcheck disable=SC2119 # the options are for the release check
 summarize_steps

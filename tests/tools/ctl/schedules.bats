@@ -259,7 +259,7 @@ END
 
 @test "a schedule is listed although a split moves it during the listing" {
         start_drmqd_as moving
-        export DRMQ_BROKERS=unix:$(drmqd_dir moving)/socket
+        DRMQ_BROKERS=unix:$(drmqd_dir moving)/socket
         drmq-send stays x
         drmqctl schedules add moved "$topic" --every 1h
         # These bytes begin the request for the status in shard 1, which follows that for the definition.
