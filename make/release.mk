@@ -86,4 +86,4 @@ check-ports-debian: deps-check
 check-ports-arm64: deps-check build/cross/arm64/sysroot/complete portable-arm64 build/glibc/arm64/lib64
 	+$(quiet)$(call cross_make,arm64) $(addprefix build/cross/arm64/,bin/drmq-sim $(port_tests))
 	$(call run_tests,$(addprefix build/cross/arm64/,$(port_tests)) tests/ports/arm64.bats,PORT_SEEDS=$(PORT_SEEDS) \
-	  QEMU_LD_PREFIX='$(call sysroot,arm64)' DRMQ_TEST_WRAPPER=qemu-aarch64 DRMQ_TIME_FACTOR=60)
+	  QEMU_LD_PREFIX='$(call sysroot,arm64)' DRMQ_TEST_WRAPPER=qemu-aarch64 $(call time_factor,60))

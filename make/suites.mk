@@ -9,7 +9,9 @@ tests: all $(unit_tests) $(replays) $(planted_daemon) $(manager)
 # Suites find what to test in $DRMQ_BUILD, and the tools on the PATH.
 test_environment = DRMQ_BUILD='$(abspath $(B))' PATH='$(abspath $(B))/bin':"$$PATH"
 # Sanitized programs take several times as long.
-test_environment += $(if $(SANITIZE),DRMQ_TIME_FACTOR=10)
+test_environment += $(if $(SANITIZE),$(call time_factor,10))
+# time_factor N: multiplies the caller's factor.
+time_factor = DRMQ_TIME_FACTOR=$$(($(1) * $${DRMQ_TIME_FACTOR:-1}))
 # Takes the tests, their environment and options of the runner; see tests/runner/README.md.
 run_tests = $(quiet)tests/runner/run.py --jobs $(TEST_JOBS) $(extra_jobs) $(TEST_FLAGS) $(3) $(test_environment) $(2) $(or $(TESTS),$(1))
 lint check-interop: export DRMQ_FILE_TIMEOUT ?= 3600
@@ -257,7 +259,7 @@ check-threads-library:
 	$(quiet)build/sanitize-thread/tests/unit/api/test-api-threads
 # All but the test of the test harness, which starts itself anew to fail and crash on purpose.
 check-valgrind: deps-more $(unit_tests)
-	$(call run_tests,$(filter-out %/test-test,$(unit_tests)),DRMQ_TIME_FACTOR=20 DRMQ_TEST_WRAPPER='valgrind -q --error-exitcode=99 --leak-check=full')
+	$(call run_tests,$(filter-out %/test-test,$(unit_tests)),$(call time_factor,20) DRMQ_TEST_WRAPPER='valgrind -q --error-exitcode=99 --leak-check=full')
 
 # `make COVERAGE=1 coverage`: all tests, then the part of each file's lines that they ran, least first.
 .PHONY: coverage

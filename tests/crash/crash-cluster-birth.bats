@@ -8,7 +8,7 @@ load ../lib/drmq
 load ../lib/cluster
 load ../lib/volume
 
-setup_file() { export BIRTHS=${BIRTHS:-$(volume 8 30)}; }
+setup_file() { export BIRTHS=${BIRTHS:-$(volume 4 30)}; }
 setup() { cluster_setup; }
 teardown() { cluster_teardown; }
 

@@ -26,6 +26,8 @@ elections() {
         done
 }
 
+has_a_million() { [ "$(drmqctl offsets load --json | jq -r .offset)" -gt 1000000 ]; }
+
 @test "full load, written, read and retained, makes no election" {
         cluster_start 3 --set log.max_bytes=2G
         cluster_keep_leaders 0 1
@@ -37,11 +39,10 @@ elections() {
         sender=$!
         drmq-recv load --from end >/dev/null 2>"$cluster/recv.log" 3>&- &
         reader=$!
-        # It ends only where it fails.
-        timeout "$(volume 15 60)" tail -s 0.5 --pid="$sender" -f /dev/null || [ "$?" -eq 124 ]
+        let_time_pass "$(volume 8 60)" 'several election timeouts under load'
+        cluster_until 60 has_a_million
         stop_sender "$sender" "$cluster/send.log"
         echo "# $(drmqctl offsets load --json | jq -r .offset) messages" >&3
-        [ "$(drmqctl offsets load --json | jq -r .offset)" -gt 1000000 ]
         cluster_wait_healthy 60
         elections >"$cluster/after"
         diff "$cluster/before" "$cluster/after"

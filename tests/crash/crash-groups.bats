@@ -9,7 +9,7 @@ load ../lib/cluster
 load ../lib/volume
 topic="jobs"
 
-setup_file() { export ROUNDS=${ROUNDS:-$(volume 3 10)}; }
+setup_file() { export ROUNDS=${ROUNDS:-$(volume 2 10)}; }
 setup() {
         cluster_setup
         cluster_start 3

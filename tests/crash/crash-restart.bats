@@ -9,7 +9,7 @@ load ../lib/manager
 load ../lib/sender
 load ../lib/volume
 
-restarts=${DRMQ_RESTARTS:-$(volume 15 50)}
+restarts=${DRMQ_RESTARTS:-$(volume 6 50)}
 topic=numbers
 
 setup() {

@@ -8,6 +8,7 @@
 . "$(dirname "$0")/prelude.bash"
 . "$(dirname "$0")/../lib/oidc.bash"
 
+make -s -C "$here/../.." build/oidc-provider/installed
 wait_until() { await "$*"; }
 BATS_FILE_TMPDIR=$work start_provider
 provider=$(<"$work/provider/pid")

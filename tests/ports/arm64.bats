@@ -17,7 +17,7 @@ teardown() {
 
 @test "arm64: the archive's programs need only glibc 2.34, and a node stores messages" {
         cd "$BATS_TEST_TMPDIR"
-        tar --strip-components=1 -xf "$built"/portable/drmq-*-linux-arm64.tar.gz
+        tar --strip-components=1 -xf "$built/portable/drmq-$(sed -n 's/^VERSION := //p' "$built/../Makefile")-linux-arm64.tar.gz"
         export QEMU_LD_PREFIX=$built/glibc/arm64 DRMQ_BROKERS=unix:$PWD/socket
         for program in bin/*; do qemu-aarch64 "$program" --version; done
 

@@ -137,6 +137,9 @@ release() { : >"$runs" && TESTS=a STEPS=a TEST_FLAGS=--repeat tests/runner/relea
         run ! grep ^ran "$runs"
         rm build/check-runner.broken
 
+        passes build/fuzz.bats '[ "$DRMQ_TIME_FACTOR" = 3 ]'
+        DRMQ_TIME_FACTOR=3 run -0 release fuzz
+        rm build/fuzz.bats
         run -0 release fuzz
         [[ $output == *'No pass is recorded, because only some steps'* ]]
         touch ../check-{crash,seeds}.fails

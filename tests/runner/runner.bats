@@ -154,7 +154,8 @@ suite() {
         [ "$(limit -k 5 --foreground 30)" = '/usr/bin/timeout -k 5 --foreground 210' ]
         [ "$(limit 9)$(limit 20.5)" = '/usr/bin/timeout 9/usr/bin/timeout 20.5' ]
 
-        printf '%s\n' "load $lib/drmq" '@test a { f() { :; }; export -f f; timeout 10 bash -c f; [[ $(type -P timeout) == */scaled/* ]]; }' >a.bats
+        printf '%s\n' "load $lib/drmq" '@test a {' 'f() { :; }; export -f f; timeout 10 bash -c f' \
+                '[[ $(type -P timeout) == */scaled/* ]]' '}' >a.bats
         real_bats DRMQ_TIME_FACTOR=2 a.bats
 
         # Each try takes a minute on the shell's clock.
@@ -172,7 +173,7 @@ suite() {
         [[ $output == 'DRMQ_TIME_FACTOR must be a whole number'* ]]
 }
 
-@test "a filter that gojq rejects fails its file, unless the file uses the real jq" {
+@test "a filter that gojq cannot compile fails its file, unless the file uses the real jq" {
         same='diff <(jq -n "{} | keys_unsorted") <(jq -n "{} | keys_unsorted")'
         suite fast.bats "$same"
         suite real.bats "use_real_jq; $same; [[ \$(jq --version) == jq-* ]]"

@@ -6,7 +6,7 @@
 #   idle   at the lowest priority, beside the steps that follow; for work that has no deadlines
 #   half   one file for every two cores
 #   cores  one file for each core
-#   fill   the same, and more files while the cores are idle
+#   fill   the same, and more files while the cores are idle, with deadlines that are twice as long
 
 trap 'exit 130' INT TERM
 steps=() failed=()
@@ -56,7 +56,7 @@ build_steps() {
 
 # run_steps DIRECTORY [reuse]: runs the selected steps, and leaves their logs, results and times in the directory.
 run_steps() {
-        local step runner began=$SECONDS
+        local step runner began=$SECONDS factor=${DRMQ_TIME_FACTOR:-1}
 
         records=$PWD/$1
         mkdir -p "$records"
@@ -69,7 +69,7 @@ run_steps() {
         make/deps.sh build check deb ci
         # shellcheck source=tests/runner/settings.bash
         . tests/runner/settings.bash
-        export DRMQ_FILE_TIMEOUT=${file_timeout:?}
+        export DRMQ_TIME_FACTOR=$factor DRMQ_FILE_TIMEOUT=${file_timeout:?}
 
         echo '==== build'
         if ! build_steps 2>&1 8>&- | tee "$records/build.log" | sed -uE '/^  [A-Z]+ +build\//d'; then
@@ -83,7 +83,7 @@ run_steps() {
                 rm -f "$records/$step.failures"
                 runner=(env "${variables[@]}" tests/runner/run.py --queue "$records/$step.queue" --results "$records/$step.tsv"
                         --times "$records/times" ${2:+--passes "$records/passes/$step"})
-                [ "$pace" != fill ] || runner+=(--extra-jobs $((2 * cores)))
+                [ "$pace" != fill ] || runner=(env DRMQ_TIME_FACTOR=$((2 * factor)) "${runner[@]}" --extra-jobs $((2 * cores)))
                 [ "$pace" != half ] || runner+=(--jobs $(((cores + 1) / 2)))
                 if [ "$pace" = idle ]; then
                         nice -n 19 "${runner[@]}" 8>&- > >(tee "$records/$step.log" | sed -un "s/^FAIL /&in the step $step: /p") 2>&1 &
