@@ -9,6 +9,7 @@ from pathlib import Path
 
 GROUP, ADMIN = 4, 5
 OP_FEATURE_LEVEL = 12
+SECTION_POLICIES = 2
 TABLE = list(range(256))
 for _ in range(8):
     TABLE = [c >> 1 ^ (0x82f63b78 if c & 1 else 0) for c in TABLE]
@@ -68,7 +69,10 @@ def uleb(data: bytearray, at: int) -> tuple[int, int]:
 
 
 def add_section(body: bytearray) -> bytearray:
-    """The body ends with a count, and that many pairs of an ascending tag and a blob."""
+    """The body ends with a count, and that many pairs of an ascending tag and a blob.
+
+    A time or a random id can look like such a pair. The tag of the first section tells them apart.
+    """
     def starts_sections(at: int) -> bool:
         n, at, previous = body[at], at + 1, 0
         for _ in range(n):
@@ -79,7 +83,8 @@ def add_section(body: bytearray) -> bytearray:
             at, previous = at + size, tag
         return at == len(body)
 
-    body[max(filter(starts_sections, range(len(body))), key=lambda at: body[at])] += 1
+    starts = (at for at in range(len(body) - 1) if body[at + 1] == SECTION_POLICIES and starts_sections(at))
+    body[max(starts, key=lambda at: body[at])] += 1
     return body + b"\xff\x7f\0"
 
 
