@@ -127,3 +127,18 @@ END
         done
         [ "$(status_for drmq-gateway.other.svc.cluster.local)" = 403 ]
 }
+
+@test "the container is not healthy before its node has started" {
+        cd "$BATS_TEST_TMPDIR"
+        mkdir apply bin
+        touch apply/a.conf
+        # This holds the entry point in its check of the files.
+        printf '#!/bin/sh\necho $$ >checking; exec tail -f /dev/null\n' >bin/drmqctl
+        chmod +x bin/drmqctl
+        PATH=$PWD/bin:$PATH unshare -rm "$entry" drmqd 2>log </dev/null 3>&- &
+        waiting=$!
+        wait_until test -s checking
+        run nsenter --preserve-credentials -U -m -t "$waiting" "$entry" health
+        kill "$(<checking)"
+        [[ $status == 1 && $output == *'has not started yet'* ]]
+}
