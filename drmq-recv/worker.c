@@ -101,7 +101,7 @@ struct job {
         int output_fd;
         int status; /* as waitpid(2) gives it */
         struct capture_stream *errors;
-        usec_t started_usec;
+        usec_t spawning_usec, started_usec; /* before and after the command was started */
         usec_t grace_end_usec; /* set if its shell may have ended by a stop signal; pid is still set */
         usec_t signal_usec;    /* when the time limit causes the next signal */
         bool is_overdue;       /* it has exceeded the time limit, or is cancelled */
@@ -999,7 +999,8 @@ static int job_on_exit(struct worker *w, struct job *j, int status) {
         if (WIFSIGNALED(status) && !is_stop_status(status) && !j->is_overdue)
                 family_signal(&j->family, j->pid, &lineage, SIGKILL);
         j->status = status;
-        j->run.duration_usec = w->job_usec = usec_sub(now_monotonic_usec(), j->started_usec);
+        w->job_usec = usec_sub(now_monotonic_usec(), j->started_usec);
+        j->run.duration_usec = w->job_usec + (j->started_usec - j->spawning_usec);
         if (!j->is_overdue)
                 j->signal_usec = USEC_INFINITY;
         /* An overdue job ends with its last child, unless that survives even SIGKILL. */
@@ -1184,6 +1185,7 @@ int worker_start(struct worker *w,
                  const struct drmq_lease *lease,
                  struct attempt a) {
         struct job *j = w->jobs;
+        int64_t started_ms;
         int r;
 
         assert(w);
@@ -1207,6 +1209,9 @@ int worker_start(struct worker *w,
         }
         if (w->config->keeps_headers && m->n_headers > 0 && job_keep_headers(w, j, m) < 0)
                 return log_oom();
+        /* On a busy machine, the command can run for a while before this process continues. */
+        j->spawning_usec = now_monotonic_usec();
+        started_ms = now_wall_ms();
         r = job_spawn(w, j, m, a);
         if (r < 0) {
                 j->pid = 0;
@@ -1242,7 +1247,7 @@ int worker_start(struct worker *w,
                                       .origin = run_text_of(a.is_schedule ? RUN_ORIGIN_SCHEDULE
                                                                           : NULL),
                                       .due_ms = MIN((uint64_t) m->due_ms, RUN_NUMBER_MAX - 1),
-                                      .started_ms = (uint64_t) now_wall_ms() };
+                                      .started_ms = (uint64_t) started_ms };
         j->signal_usec = usec_add(j->started_usec, w->config->time_limit_usec ?: USEC_INFINITY);
         if (w->first_usec == 0)
                 w->first_usec = j->started_usec;

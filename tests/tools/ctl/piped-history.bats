@@ -36,3 +36,10 @@ recorded() { # OUTCOME
         work
         wait_until recorded dead
 }
+
+@test "the duration includes the time for which the worker is held up while it starts the command" {
+        export ASAN_OPTIONS=detect_leaks=0 # it does not work under strace
+        timeout 60 strace -o /dev/null -e trace='/^(clone|vfork)' -e inject='/^(clone|vfork):delay_exit=200000' \
+                drmq-recv input -g workers -e --to output --exec 'sleep 0.1'
+        recorded 'done'
+}
