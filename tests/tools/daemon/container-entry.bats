@@ -69,6 +69,7 @@ END
 }
 
 @test "files that cannot be applied yet leave the node serving and the container unhealthy" {
+        unshare -rm true || skip 'It needs user namespaces'
         cd "$BATS_TEST_TMPDIR"
         node=(drmqd --config /dev/null --data-dir data --port 0 --listen "unix:$PWD/socket" --set auth.anonymous=none)
         mkdir apply
@@ -129,6 +130,7 @@ END
 }
 
 @test "the container is not healthy before its node has started" {
+        unshare -rm true || skip 'It needs user namespaces'
         cd "$BATS_TEST_TMPDIR"
         mkdir apply bin
         touch apply/a.conf

@@ -35,7 +35,8 @@ static void enter_namespace(void) {
         unsigned uid = getuid(), gid = getgid();
 
         if (unshare(CLONE_NEWNS) < 0) {
-                ASSERT_OK(unshare(CLONE_NEWUSER | CLONE_NEWNS) < 0 ? -errno : 0);
+                if (unshare(CLONE_NEWUSER | CLONE_NEWNS) < 0)
+                        test_skip("it needs user namespaces");
                 write_file("/proc/self/setgroups", "deny");
                 snprintf(map, sizeof(map), "%u %u 1", uid, uid);
                 write_file("/proc/self/uid_map", map);
