@@ -213,7 +213,7 @@ without_f55be4d1 := level-9 no-overlap job-libraries libraries-% setup $(without
 without_14f2cf83 := level-8 moves-level-8 $(without_f55be4d1)
 without_f0783d1 := features gateway moves-gateway $(without_14f2cf83)
 upgrade_suites = $(filter-out $(patsubst %,tests/upgrade/%.bats,first-release $(without_$(1))),$(wildcard tests/upgrade/*.bats))
-check-upgrade: deps-kafka all release deps-clients build/bullmq/installed build/example-node/installed
+check-upgrade: deps-kafka all release deps-clients build/bullmq/installed build/example-node/installed build/example-python/installed
 	$(call run_tests,$(sort tests/upgrade/first-release.bats@f0783d1 $(foreach r,$(RELEASES),$(addsuffix @$(r),$(call upgrade_suites,$(r))))))
 
 # Each suite runs in its own container; see tests/systemd/README.md.

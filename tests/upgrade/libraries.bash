@@ -52,7 +52,7 @@ make_tree() { # current|released
         tar -C "$source" --exclude={./clients/python/tests,./clients/node/test,node_modules} -c ./{clients,Makefile} | tar -C "$tree" -x
         tar -C "$DRMQ_RELEASE" -c clients/{python/tests,node/test} docs tests | tar -C "$tree" -x
         ln -s "$built"/{venv,node} "$out"
-        ln -s "$root"/build/{bullmq,example-node,oidc-provider} "$tree/build"
+        ln -s "$root"/build/{bullmq,example-node,example-python,oidc-provider} "$tree/build"
         if [ "$libraries" = current ]; then
                 cp "$built"/drmq-* "$out"
         else
