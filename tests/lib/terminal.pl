@@ -9,7 +9,7 @@
 #     hang up          close the terminal
 #     touch FILE       for who writes these lines, and waits for something to have been seen
 #     end STATUS       wait for its end
-# Each waits a minute at most, times $DRMQ_TIME_FACTOR. What was shown is printed where one fails, and with $TRANSCRIPT always.
+# Each waits a minute at most, times $DRMQ_TIME_FACTOR. The screen is printed after a failure, or if $TRANSCRIPT is set.
 # Nothing but perl's own modules: the ioctls are those of Linux.
 use strict;
 use warnings;
