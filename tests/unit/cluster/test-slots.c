@@ -36,12 +36,29 @@ struct scene {
         unsigned n_sent[PARTITIONS], n_started[PARTITIONS];
 };
 
+/* After a failover, the worker finds leases that the new leader gave before it had connected. They are at least as old as
+ * that leader's last entry. */
+static usec_t lease_age_usec(struct scene *x, uint64_t partition_id) {
+        for (const struct sim_server *s = x->f.servers; s < x->f.servers + x->f.n_servers; s++) {
+                struct shard *shard;
+
+                if (s->broker && broker_route(s->broker, partition_id, &shard) == DRMQ_ERROR_NONE &&
+                    shard_is_writable(shard))
+                        return (usec_t) MIN(
+                                       MAX(shard_now_ms(shard) - shard->state->time_ms, INT64_C(0)),
+                                       INT64_C(200)) *
+                               USEC_PER_MSEC;
+        }
+        return 0;
+}
+
 /* The worker sees a lease a little later than the shard gives it, and so can see two closer together. */
-static void spend_token(struct scene *x) {
+static void spend_token(struct scene *x, uint64_t partition_id) {
         const usec_t now_usec = sim_world_now(x->f.world);
 
         ASSERT_LE(x->full_usec, now_usec + GROUP_BURST_MS * USEC_PER_MSEC + x->lag_usec);
-        x->full_usec = MAX(x->full_usec, now_usec) + x->period_ms * USEC_PER_MSEC / x->rate;
+        x->full_usec = MAX(x->full_usec, now_usec - lease_age_usec(x, partition_id)) +
+                       x->period_ms * USEC_PER_MSEC / x->rate;
 }
 
 static void start_jobs(struct scene *x) {
@@ -54,7 +71,7 @@ static void start_jobs(struct scene *x) {
                 x->n_peak = MAX(x->n_peak, x->n_running);
                 ASSERT_LE(x->n_running, x->limit);
                 if (x->rate > 0)
-                        spend_token(x);
+                        spend_token(x, j->run.partition_id);
         }
 }
 
