@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "api/cleaner-details.h"
 #include "base/alloc.h"
 #include "base/text/format.h"
 #include "base/logging.h"
@@ -93,7 +94,8 @@ static void nodes_wait(struct every_node *ns) {
         } while (is_cleaning && ns->all[0].client);
 }
 
-static void add_row(struct output *o, const struct drmq_cleaner_info *c) {
+static void
+add_row(struct output *o, const struct drmq_cleaner_info *c, const struct cleaner_details *d) {
         output_number(o, c->node_id);
         output_number(o, c->shard);
         output_text(o,
@@ -111,6 +113,8 @@ static void add_row(struct output *o, const struct drmq_cleaner_info *c) {
         output_number(o, c->read_bytes);
         output_number(o, c->is_overdue);
         output_text(o, c->failure);
+        output_number(o, d->deleted_age_ms * USEC_PER_MSEC);
+        output_number(o, d->older_bytes);
 }
 
 static int nodes_show_cleaners(const struct view *v, struct every_node *ns) {
@@ -128,6 +132,8 @@ static int nodes_show_cleaners(const struct view *v, struct every_node *ns) {
                 { NULL, "read_bytes", OUTPUT_BYTES },
                 { NULL, "overdue", OUTPUT_YES_NO },
                 { NULL, "failure", OUTPUT_TEXT },
+                { "DELETED-AGE", "deleted_age_usec", OUTPUT_DURATION },
+                { "OLD-PACKS", "old_pack_bytes", OUTPUT_BYTES },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         int r;
@@ -139,7 +145,9 @@ static int nodes_show_cleaners(const struct view *v, struct every_node *ns) {
                 for (const struct drmq_cleaner_info *c = cleaners_of(n);
                      c < cleaners_of(n) + n->n_infos;
                      c++) {
-                        add_row(o, c);
+                        add_row(o,
+                                c,
+                                cleaner_details(cleaners_of(n), n->n_infos) + (c - cleaners_of(n)));
                         if (c->failure && !c->is_cleaning) {
                                 log_error("Node %" PRIu64 " cannot clean shard %" PRIu64 ": %s",
                                           c->node_id,

@@ -542,7 +542,12 @@ static bool on_shard_awaits_policies(void *userdata, struct shard *s) {
         return enforcer_defers_limits(s->enforcer);
 }
 
+static const struct state *on_shard_metadata(void *userdata) {
+        return broker_metadata_state(userdata);
+}
+
 static const struct shard_events shard_events = {
+        .metadata = on_shard_metadata,
         .awaits_policies = on_shard_awaits_policies,
         .on_changed = on_shard_changed,
         .wants_entry = on_shard_wants_entry,

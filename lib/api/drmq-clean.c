@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* drmq_clean(): starts the cleaner of a node, and reports its progress. */
 #include "api/api.h"
+#include "api/cleaner-details.h"
 #include "proto/drmq.pb-c.h"
 
 struct cleaning {
@@ -12,19 +13,23 @@ struct cleaning {
 static int on_answer(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__CleanResponse *a = (const Drmq__Proto__CleanResponse *) answer;
         struct cleaning *x = userdata;
+        struct cleaner_details *details;
 
         if (r < 0)
                 return r;
-        x->infos = client_keep(x->client, (a->n_shard + 1) * sizeof(*x->infos));
+        x->infos =
+                client_keep(x->client, (a->n_shard + 1) * (sizeof(*x->infos) + sizeof(*details)));
         if (!x->infos)
                 return client_no_memory(x->client);
 
+        details = (void *) (x->infos + a->n_shard);
         for (x->n = 0; x->n < a->n_shard; x->n++) {
                 const Drmq__Proto__CleanerStatus *s = a->shard[x->n];
                 const char *failure = client_keep_string(x->client, s->failure);
 
                 if (!failure)
                         return client_no_memory(x->client);
+                details[x->n] = (struct cleaner_details){ s->deleted_age_ms, s->older_bytes };
                 x->infos[x->n] = (struct drmq_cleaner_info){
                         .node_id = a->node_id,
                         .shard = s->shard,

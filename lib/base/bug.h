@@ -63,6 +63,7 @@
         X(FORGET_READER, "forget-reader")   /* cleanup=acked ignores groups of other partitions */ \
         X(RETAIN_HALF, "retain-half")       /* messages are deleted at half of their retention */  \
         X(SKIP_TOMBSTONE, "skip-tombstone") /* a tombstone supersedes nothing */                   \
+        X(SKIP_SIBLING, "skip-sibling")     /* compaction visits one pack of each stretch */       \
         X(COMPACT_LATEST, "compact-latest") /* a message supersedes itself */                      \
         X(LOWEST_FIRST, "lowest-first")     /* the lowest priority is leased first */              \
         X(KEEP_TURN, "keep-turn")           /* a key of a fair group keeps its turn */             \

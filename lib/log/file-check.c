@@ -517,6 +517,9 @@ struct message_range store_hole(const struct store *s, size_t at, uint64_t parti
         struct message_range hole = { partition_id, 0, store_next_offset(s, partition_id) };
         const struct pack_extent *before = NULL, *after = NULL;
 
+        if (!store_may_have_lost(s, at, partition_id))
+                return (struct message_range){ .partition_id = partition_id };
+
         for (size_t i = at; i > 0 && !before; i--)
                 before = pack_extent(s->packs[i - 1], partition_id);
         for (size_t i = at + 1; i < s->n_packs && !after; i++)
@@ -542,7 +545,7 @@ choose_data(struct file_check *c, const struct file_check_order *order, const ch
         for (size_t i = 0; i < l->store->n_packs; i++) {
                 struct pack *p = l->store->packs[i];
 
-                if (p->info.last_index < order->index)
+                if (p->info.last_index < order->index || p->info.slot.number != order->slot)
                         continue;
                 report->pack = pack_ref(p);
                 report->first_index = p->info.first_index;
@@ -553,7 +556,7 @@ choose_data(struct file_check *c, const struct file_check_order *order, const ch
                 *ret_path = p->path;
                 return 1;
         }
-        for (size_t i = 0; i < l->n_segments; i++) {
+        for (size_t i = 0; i < l->n_segments && order->slot == 0; i++) {
                 struct segment *s = l->segments[i];
 
                 report->last_index = MIN(s->last_index, settled_index);

@@ -65,6 +65,7 @@ struct file_check_order {
         /* FILE_DATA: the first file that ends at or after this entry. FILE_CHECKPOINTS: one that must
          * exist, or 0. */
         uint64_t index;
+        unsigned slot;   /* FILE_DATA: only packs in this slot count; segments count as slot 0 */
         bool uses_cache; /* read a pack as a fetch does */
 };
 

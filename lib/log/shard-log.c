@@ -489,6 +489,10 @@ uint64_t shard_log_bytes_since_open(const struct shard_log *l) {
         return l->stats.bytes_since_open;
 }
 
+bool shard_log_clear_journal(struct shard_log *l, usec_t usec) {
+        return journal_close_older(l->config.journal, usec);
+}
+
 bool shard_log_is_below_reserve(const struct shard_log *l) {
         assert(l);
         return l->is_below_reserve;

@@ -81,6 +81,7 @@ static int evict(struct io *io, const char *dir, struct shard_log *log, const st
                                        store,
                                        &rules,
                                        /* may_lose= */ false,
+                                       /* has_slots= */ false,
                                        &adoption);
         if (r < 0)
                 return r;

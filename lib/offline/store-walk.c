@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A walk reads the wanted rows of one pack and sorts them by entry. Whatever looks corrupt may only have been
- * replaced by the cleaner, so the manifest is read again first. If the pack has gone from it, the walk
- * continues in the new version, after the last row that it returned.
+ * A walk reads the wanted rows of each pack of a stretch, sorts them by entry, and merges them. Whatever looks corrupt
+ * may only have been replaced by the cleaner, so the manifest is read again first. If the pack has gone from it, the
+ * walk continues in the new version, after the last row that it returned.
  */
 #include "offline/store-walk.h"
 
@@ -58,92 +58,6 @@ int store_still_lists(struct io *io, const char *dir, uint64_t shard, const stru
         return s->is_lost;
 }
 
-/* A crash may have left packs beside the one that replaced them. That one sorts first: it covers more
- * entries, or has fewer bytes. */
-static int compare_infos(const void *a, const void *b) {
-        const struct pack_info *x = a, *y = b;
-
-        if (x->first_index != y->first_index)
-                return CMP(x->first_index, y->first_index);
-        if (x->last_index != y->last_index)
-                return CMP(y->last_index, x->last_index);
-        return CMP(x->data_bytes, y->data_bytes);
-}
-
-static int read_trailers(
-        struct io *io, const char *dir, uint64_t shard, struct pack_info **ret, size_t *ret_n) {
-        _cleanup_(mem_freep) struct pack_info *infos = NULL;
-        size_t n_names, n = 0;
-        char **names;
-        int r;
-
-        r = io_list(io, dir, &names, &n_names);
-        if (r < 0)
-                return r;
-        infos = new (struct pack_info, n_names + 1);
-        r = infos ? 0 : -ENOMEM;
-        for (size_t i = 0; i < n_names && r >= 0; i++) {
-                uint64_t id;
-
-                if (!pack_name_parse(names[i], &id) || !strstr(names[i], PACK_SUFFIX))
-                        continue;
-                r = pack_read_info(io, dir, shard, id, infos + n);
-                n += r >= 0;
-                if (r == -EBADMSG || r == -ENOENT || r == -EIO)
-                        r = 0;
-        }
-        io_names_free(names, n_names);
-        if (r < 0)
-                return r;
-
-        qsort(infos, n, sizeof(*infos), compare_infos);
-        *ret = TAKE_PTR(infos);
-        *ret_n = n;
-        return 0;
-}
-
-static int
-add_found_pack(struct io *io, const char *dir, const struct pack_info *info, struct store *s) {
-        _cleanup_(pack_unrefp) struct pack *p = NULL;
-        int r;
-
-        r = pack_open(io, dir, s->shard, info, &p);
-        if (r < 0)
-                return r;
-        s->last_index = info->last_index;
-        s->last_time_ms = MAX(s->last_time_ms, info->last_time_ms);
-        r = store_replace(s, s->n_packs, 0, p);
-
-        for (size_t i = 0; i < p->n_extents && r >= 0; i++) {
-                struct store_partition *partition;
-
-                r = store_get_partition(s, p->extents[i].partition_id, &partition);
-                if (r >= 0)
-                        partition->next_offset =
-                                MAX(partition->next_offset, p->extents[i].next_offset);
-        }
-        return r;
-}
-
-int store_open_rescuing(struct io *io, const char *dir, uint64_t shard, struct store **ret) {
-        _cleanup_(mem_freep) struct pack_info *infos = NULL;
-        _cleanup_(store_unrefp) struct store *s = NULL;
-        size_t n = 0;
-        int r;
-
-        r = store_open_unlocked(io, dir, shard, &s);
-        if (r >= 0 && s->is_lost)
-                r = read_trailers(io, dir, shard, &infos, &n);
-        for (size_t i = 0; i < n && r >= 0; i++)
-                if (infos[i].first_index > s->last_index)
-                        r = add_found_pack(io, dir, infos + i, s);
-        if (r < 0)
-                return r;
-
-        *ret = TAKE_PTR(s);
-        return 0;
-}
-
 const char *pack_describe_damage(struct io *io, const struct pack *p, const char **ret_path) {
         struct io_stat st;
 
@@ -170,7 +84,7 @@ bool store_find_loss(const struct store *s,
 
                 for (size_t i = store_find(s, partition_id, from); i < s->n_packs && !e; i++) {
                         e = pack_extent(s->packs[i], partition_id);
-                        if (!bad && s->packs[i]->health == PACK_UNREADABLE)
+                        if (!bad && store_may_have_lost(s, i, partition_id))
                                 bad = s->packs[i];
                 }
                 if ((bad || s->is_lost) && (!e || e->first_offset > from)) {
@@ -204,27 +118,39 @@ int store_restore_partitions(const struct store *s, struct state *state) {
 
 /* ---- Walking ---- */
 
-struct store_walk {
-        struct io *io;
-        struct store_walk_config config;
-        struct store *store;
-        size_t next_pack;
-
-        /* The current pack. */
+/* One pack of the current stretch. */
+struct source {
         struct pack_cursor cursor;
         struct pack_row *rows;
         size_t n_rows, n_rows_allocated, next_row;
         bool has_lost_range;
         struct pack_gather gather;
         size_t n_gathered; /* rows */
-
-        struct pack_row last; /* that was returned */
 };
 
+struct store_walk {
+        struct io *io;
+        struct store_walk_config config;
+        struct store *store;
+        size_t next_pack;
+        struct source sources[PACK_SLOTS];
+        struct source *current; /* whose rows are being loaded, or that has the next row */
+        struct pack_row last;   /* that was returned */
+};
+
+static void close_sources(struct store_walk *w) {
+        for (struct source *x = w->sources; x < w->sources + PACK_SLOTS; x++) {
+                pack_cursor_done(&x->cursor);
+                pack_gather_reset(&x->gather);
+                mem_free(x->rows);
+                *x = (struct source){};
+        }
+}
+
 static int walk_open(struct store_walk *w) {
-        pack_cursor_done(&w->cursor);
+        close_sources(w);
         w->store = store_unref(w->store);
-        w->next_pack = w->n_rows = w->next_row = 0;
+        w->next_pack = 0;
 
         return (w->config.is_rescuing ? store_open_rescuing : store_open_unlocked)(
                 w->io, w->config.dir, w->config.shard, &w->store);
@@ -238,7 +164,6 @@ int store_walk_new(struct io *io, const struct store_walk_config *config, struct
                 return -ENOMEM;
         w->io = io;
         w->config = *config;
-        w->gather.max_bytes = GATHER_BYTES;
         r = walk_open(w);
         if (r < 0)
                 return r;
@@ -251,10 +176,8 @@ struct store_walk *store_walk_free(struct store_walk *w) {
         if (!w)
                 return NULL;
 
-        pack_cursor_done(&w->cursor);
-        pack_gather_reset(&w->gather);
+        close_sources(w);
         store_unref(w->store);
-        mem_free(w->rows);
         return mem_free(w);
 }
 
@@ -282,13 +205,15 @@ static bool wants(const struct store_walk *w, const struct pack_row *row) {
 }
 
 static int add_row(struct store_walk *w, const struct pack_row *row) {
+        struct source *x = w->current;
+
         if (!wants(w, row))
                 return 0;
-        if (!grow(w->rows, w->n_rows_allocated, w->n_rows + 1))
+        if (!grow(x->rows, x->n_rows_allocated, x->n_rows + 1))
                 return -ENOMEM;
 
-        w->rows[w->n_rows++] = *row;
-        w->has_lost_range = w->has_lost_range || row->n_bytes == 0;
+        x->rows[x->n_rows++] = *row;
+        x->has_lost_range = x->has_lost_range || row->n_bytes == 0;
         return 0;
 }
 
@@ -303,8 +228,8 @@ static int add_extent(struct store_walk *w, const struct pack_extent *e) {
 
         if (!wants(w, &row))
                 return 0;
-        pack_cursor_begin(&w->cursor, e);
-        while (r >= 0 && (r = pack_cursor_next(&w->cursor, &row)) > 0)
+        pack_cursor_begin(&w->current->cursor, e);
+        while (r >= 0 && (r = pack_cursor_next(&w->current->cursor, &row)) > 0)
                 r = add_row(w, &row);
         return r;
 }
@@ -376,19 +301,17 @@ static int rescue_pack(struct store_walk *w, const struct pack *p) {
         for (uint32_t i = 0; r == 0 && i < p->info.n_rows; i++) {
                 struct pack_row row;
 
-                r = pack_cursor_row(&w->cursor, i, &row);
+                r = pack_cursor_row(&w->current->cursor, i, &row);
                 r = r == -EBADMSG ? 0 : r < 0 ? r : add_row(w, &row);
         }
         return MIN(r, 0);
 }
 
 static int load_rows(struct store_walk *w, const struct pack *p) {
+        struct source *x = w->current;
         int r = 0;
 
-        pack_cursor_done(&w->cursor);
-        w->cursor = (struct pack_cursor){ .io = w->io, .pack = p };
-        w->n_rows = w->next_row = w->n_gathered = 0;
-        w->has_lost_range = false;
+        x->cursor = (struct pack_cursor){ .io = w->io, .pack = p };
         if (p->info.last_index < MAX(w->config.from_index, w->last.index) ||
             p->info.first_index > w->config.to_index)
                 return 0;
@@ -397,22 +320,22 @@ static int load_rows(struct store_walk *w, const struct pack *p) {
                 r = rescue_pack(w, p);
         for (size_t i = 0; i < p->n_extents && r >= 0; i++)
                 r = add_extent(w, p->extents + i);
-        if (r < 0 || w->n_rows == 0)
+        if (r < 0 || x->n_rows == 0)
                 return r;
 
         /* A row without an entry goes just before the next one of its partition. */
-        for (size_t i = w->n_rows; i > 0; i--) {
-                struct pack_row *row = w->rows + i - 1;
+        for (size_t i = x->n_rows; i > 0; i--) {
+                struct pack_row *row = x->rows + i - 1;
 
                 if (row->index == 0)
-                        row->index = i < w->n_rows && row[1].partition_id == row->partition_id
+                        row->index = i < x->n_rows && row[1].partition_id == row->partition_id
                                              ? row[1].index
                                              : p->info.last_index;
         }
         /* Only rescued rows may be out of the order of partitions and offsets. */
         if (p->health != PACK_UNREADABLE)
-                return radix_sort(w->rows, w->n_rows, sizeof(*w->rows), row_index);
-        qsort(w->rows, w->n_rows, sizeof(*w->rows), compare_rows);
+                return radix_sort(x->rows, x->n_rows, sizeof(*x->rows), row_index);
+        qsort(x->rows, x->n_rows, sizeof(*x->rows), compare_rows);
         return 0;
 }
 
@@ -420,58 +343,83 @@ static int load_rows(struct store_walk *w, const struct pack *p) {
 static int restart_if_replaced(struct store_walk *w) {
         int r;
 
-        r = store_still_lists(w->io, w->config.dir, w->config.shard, w->cursor.pack);
+        r = store_still_lists(w->io, w->config.dir, w->config.shard, w->current->cursor.pack);
         if (r != 0)
                 return MIN(r, 0);
         r = walk_open(w);
         return r < 0 ? r : 1;
 }
 
-/* Return: 1; 0 no pack is left. */
-static int next_pack(struct store_walk *w) {
-        int r;
+/* The sources share the memory in proportion to their batches. Return: 1; 0 no stretch is left. */
+static int next_stretch(struct store_walk *w) {
+        const size_t first = w->next_pack;
+        uint64_t n_bytes = 1;
+        int r = 0;
 
-        pack_gather_reset(&w->gather);
-        if (w->next_pack == w->store->n_packs)
+        close_sources(w);
+        if (first == w->store->n_packs)
                 return 0;
-        r = load_rows(w, w->store->packs[w->next_pack++]);
-        if (r >= 0 && w->has_lost_range)
-                r = restart_if_replaced(w);
+
+        w->next_pack = store_stretch_end(w->store, first);
+        for (size_t i = first; i < w->next_pack; i++)
+                n_bytes += w->store->packs[i]->info.data_bytes;
+        for (size_t i = first; r == 0 && i < w->next_pack; i++) {
+                const struct pack *p = w->store->packs[i];
+
+                w->current = w->sources + (i - first);
+                w->current->gather.max_bytes = GATHER_BYTES * p->info.data_bytes / n_bytes;
+                r = load_rows(w, p);
+                if (r >= 0 && w->current->has_lost_range)
+                        r = restart_if_replaced(w);
+        }
         return r < 0 ? r : 1;
 }
 
+/* Returns the source with the oldest row that is left, or NULL. */
+static struct source *next_source(struct store_walk *w) {
+        struct source *next = NULL;
+
+        for (struct source *x = w->sources; x < w->sources + PACK_SLOTS && x->cursor.pack; x++)
+                if (x->next_row < x->n_rows &&
+                    (!next || compare_rows(x->rows + x->next_row, next->rows + next->next_row) < 0))
+                        next = x;
+        return next;
+}
+
 /* Loads the batches of the rows from position @at on, as far as they fit. */
-static void gather_rows(struct store_walk *w, size_t at) {
-        pack_gather_reset(&w->gather);
-        while (at < w->n_rows && w->rows[at].index <= w->config.to_index &&
-               pack_gather_add(&w->gather, w->rows + at))
+static void gather_rows(struct source *x, size_t at, uint64_t to_index) {
+        pack_gather_reset(&x->gather);
+        while (at < x->n_rows && x->rows[at].index <= to_index &&
+               pack_gather_add(&x->gather, x->rows + at))
                 at++;
-        w->n_gathered = at;
-        while (pack_gather_load(&w->gather, &w->cursor))
+        x->n_gathered = at;
+        while (pack_gather_load(&x->gather, &x->cursor))
                 ;
 }
 
 int store_walk_next(struct store_walk *w, struct store_item *ret) {
         for (;;) {
+                struct source *x = next_source(w);
                 const uint8_t *batch = NULL;
                 const struct pack_row *row;
                 int r;
 
-                if (w->next_row == w->n_rows) {
-                        r = next_pack(w);
+                if (!x) {
+                        r = next_stretch(w);
                         if (r <= 0)
                                 return r;
                         continue;
                 }
 
-                row = w->rows + w->next_row++;
+                w->current = x;
+                row = x->rows + x->next_row++;
                 if (row->index < w->config.from_index || row->index > w->config.to_index ||
                     compare_rows(row, &w->last) <= 0)
                         continue;
 
-                if (w->next_row > w->n_gathered)
-                        gather_rows(w, w->next_row - 1);
-                r = pack_gather_batch(&w->gather, &w->cursor, row, &batch);
+                if (x->next_row > x->n_gathered)
+                        gather_rows(x, x->next_row - 1, w->config.to_index);
+                r = pack_gather_batch(&x->gather, &x->cursor, row, &batch);
                 if (r == -EBADMSG)
                         r = restart_if_replaced(w);
                 if (r < 0)
@@ -483,7 +431,7 @@ int store_walk_next(struct store_walk *w, struct store_item *ret) {
                 *ret = (struct store_item){
                         .row = *row,
                         .batch = batch,
-                        .path = row->n_bytes > 0 ? w->cursor.pack->data_path : w->cursor.pack->path,
+                        .path = row->n_bytes > 0 ? x->cursor.pack->data_path : x->cursor.pack->path,
                 };
                 return 1;
         }

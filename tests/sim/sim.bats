@@ -95,6 +95,10 @@ exercised() {
         exercised sorting 'bytes sorted by the cleaner' 'power cut'
 }
 
+@test "topics are kept in separate packs under faults" {
+        exercised compaction 'packs with a sibling when a process ended' 'bits flipped in a pack with a sibling' 'power cut'
+}
+
 @test "time retention, purges and the cleaner run under faults" {
         exercised policies 'messages deleted by time retention' 'messages purged' 'messages deleted by cleanup=acked' \
                 'bytes written by the cleaner' 'bytes freed by the cleaner' 'power cut'
@@ -447,6 +451,10 @@ exercised() {
 
 @test "planted: a tombstone supersedes nothing" {
         found skip-tombstone compaction revived
+}
+
+@test "planted: compaction visits one pack of each stretch" {
+        found skip-sibling compaction revived
 }
 
 @test "planted: a message supersedes itself" {

@@ -72,8 +72,8 @@ setup() {
         mkdir "$(drmqd_dir "$node")"
         cp -r "$(drmqd_dir)/data" copy
 
-        # The oldest pack has its own batches. Others refer to a segment.
-        own=$(drmqctl log dump copy --groups | awk '$2 == "pack" && $8 == "batches" { print $3; exit }')
+        # The oldest pack of the topic "kept" has its own batches. Others refer to a segment.
+        own=$(drmqctl log dump copy --groups | awk '$2 == "pack" && $8 == "batches" { print $3 }' | xargs grep -l kept-0 | sed -n 1p)
         indirect=$(drmqctl log dump copy --groups | awk '$2 == "pack" && $8 == "segment" { print $3; exit }')
         [ -f "$own" ]
         [ -f "$indirect" ]

@@ -107,6 +107,19 @@ teardown() {
         opens_with_current
 }
 
+# bats test_tags=not:f0783d1
+@test "the release's offline tools reject packs with siblings, with or without the manifest" {
+        tar -xzf "$BATS_TEST_DIRNAME/../golden/stretches/stopped.tar.gz"
+        for _ in 1 2; do
+                old run_timeout drmq-recv jobs -e --dir data
+                [ "$status" -ne 0 ]
+                old run_timeout drmqctl log salvage data --to copy
+                rejects_format
+                rm -f data/shard-1/manifest
+        done
+        [ ! -e copy ]
+}
+
 # bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
 @test "the release's offline tools reject transactions instead of showing aborted messages" {
         for state in killed stopped; do

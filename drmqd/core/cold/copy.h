@@ -24,6 +24,7 @@ struct copy_range {
         uint32_t first_row, n_rows;
         uint64_t lost_end; /* the offsets from @from up to here are written as a lost range */
         bool may_lose;     /* so is whatever cannot be read */
+        unsigned group;    /* for the caller */
         bool begins_pack;  /* it cannot follow the range before it in the same pack */
 
         /* Results. */

@@ -20,6 +20,7 @@ struct piece {
         uint32_t place; /* its index among the extents of its partition */
         uint32_t run;   /* the number of gaps between it and the first piece of its partition */
         uint32_t source;
+        unsigned group;
 };
 
 uint64_t extent_local_offset(const struct tiering *t, const struct cold_extent *e) {
@@ -32,7 +33,7 @@ uint64_t extent_local_offset(const struct tiering *t, const struct cold_extent *
 static int piece_compare(const void *a, const void *b) {
         const struct piece *x = a, *y = b;
 
-        return CMP(x->run, y->run)
+        return CMP(x->group, y->group) ?: CMP(x->run, y->run)
                        ?: CMP(x->extent->partition_id, y->extent->partition_id)
                        ?: CMP(x->place, y->place);
 }
@@ -53,6 +54,46 @@ static size_t sort_pieces(struct piece *pieces, size_t n) {
         }
         qsort(pieces, n, sizeof(*pieces), piece_compare);
         return n_extents;
+}
+
+static bool begins_object(const struct piece *pieces, size_t i) {
+        return i > 0 &&
+               (pieces[i].run != pieces[i - 1].run || pieces[i].group != pieces[i - 1].group);
+}
+
+/* Sorts the pieces by group, unless that would take more objects than one operation can list. A merge exists to reduce
+ * the catalog, so it separates only what it must. Return: 0; -ENOMEM. */
+static int separate_pieces(
+        struct tiering *t, struct piece *pieces, size_t n, uint64_t n_bytes, bool is_merge) {
+        const struct grouping_hints *hints = cleaner_grouping(t->shard->cleaner);
+        _cleanup_(grouping_done) struct grouping grouping = {};
+        uint64_t n_objects = 1 + n_bytes / tiering_object_bytes(t);
+
+        if (!hints)
+                return 0;
+        for (size_t i = 0; i < n; i++)
+                if (grouping_add(&grouping,
+                                 pieces[i].extent->partition_id,
+                                 pieces[i].extent->n_bytes) < 0)
+                        return -ENOMEM;
+        if (grouping_plan(&grouping,
+                          hints,
+                          (struct grouping_limits){ .n_wanted = is_merge ? 1 : PACK_SLOTS,
+                                                    .n_max = PACK_SLOTS }) < 0)
+                return -ENOMEM;
+
+        for (size_t i = 0; i < n; i++)
+                pieces[i].group = grouping_find(&grouping, pieces[i].extent->partition_id);
+        qsort(pieces, n, sizeof(*pieces), piece_compare);
+        for (size_t i = 0; i < n; i++)
+                n_objects += begins_object(pieces, i);
+        if (n_objects <= COLD_REPLACE_MAX / 4 * 3)
+                return 0;
+
+        for (size_t i = 0; i < n; i++)
+                pieces[i].group = 0;
+        qsort(pieces, n, sizeof(*pieces), piece_compare);
+        return 0;
 }
 
 /* Returns the offset from which the extent is read from the store. An intact object is preferred to a store
@@ -137,10 +178,10 @@ static int plan(struct tiering *t, struct cold_object *const *objects, size_t n,
                 return 0;
 
         t->copy.ranges = new (struct copy_range, 2 * n_pieces + 1);
-        if (!t->copy.ranges)
+        if (!t->copy.ranges || separate_pieces(t, pieces, n_pieces, n_bytes, is_merge) < 0)
                 return -ENOMEM;
         for (size_t i = 0; i < n_pieces; i++)
-                add_ranges(t, pieces + i, i > 0 && pieces[i].run != pieces[i - 1].run);
+                add_ranges(t, pieces + i, begins_object(pieces, i));
         t->copy.max_index = UINT64_MAX;
         t->copy.max_extents = COPY_EXTENTS_MAX;
         for (t->n_sources = 0; t->n_sources < n; t->n_sources++)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Decides when to upload, and lists the objects. A pass copies what the store holds of all tiered partitions,
- * in the order of their ids. It begins when there is enough for an object, or at the end of a round. A round
+ * with separate objects for each group of topics (log/store/grouping.h). It begins when there is enough for an object, or at the end of a round. A round
  * moves the Raft log to the store first, and begins when messages have waited long enough.
  */
 #include "drmqd/core/cold/chores.h"
@@ -9,6 +9,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/radix.h"
 #include "drmqd/core/node/route.h"
 
 /* A short local_retention shortens the wait for upload, but not below this. */
@@ -257,6 +258,51 @@ static uint64_t bound_pass(const struct tiering *t, const struct backlog *b) {
                                           : store->last_index;
 }
 
+/* The size of the range in the packs that this pass takes. */
+static uint64_t pass_bytes_of(const struct tiering *t, const struct copy_range *g) {
+        const struct store *store = shard_log_store(t->shard->log);
+        uint64_t n_bytes = 0;
+
+        for (size_t i = store_find(store, g->partition_id, g->from);
+             i < store->n_packs && store->packs[i]->info.first_index <= t->copy.max_index;
+             i++) {
+                const struct pack_extent *e = pack_extent(store->packs[i], g->partition_id);
+
+                if (e && e->first_offset < g->to)
+                        n_bytes += (uint64_t) ((unsigned __int128) e->n_bytes *
+                                               (e->next_offset - MAX(e->first_offset, g->from)) /
+                                               (e->next_offset - e->first_offset));
+        }
+        return n_bytes;
+}
+
+static uint64_t range_group(const void *range) {
+        return ((const struct copy_range *) range)->group;
+}
+
+/* Sorts the ranges by group. Return: 0; -ENOMEM. */
+static int separate_ranges(struct tiering *t) {
+        const struct grouping_hints *hints = cleaner_grouping(t->shard->cleaner);
+        _cleanup_(grouping_done) struct grouping grouping = {};
+        struct copy *c = &t->copy;
+
+        if (!hints)
+                return 0;
+        for (const struct copy_range *g = c->ranges; g < c->ranges + c->n_ranges; g++)
+                if (grouping_add(&grouping, g->partition_id, pass_bytes_of(t, g)) < 0)
+                        return -ENOMEM;
+        if (grouping_plan(&grouping, hints, GROUPING_WIDE) < 0)
+                return -ENOMEM;
+
+        for (size_t i = 0; i < c->n_ranges; i++)
+                c->ranges[i].group = grouping_find(&grouping, c->ranges[i].partition_id);
+        if (radix_sort(c->ranges, c->n_ranges, sizeof(*c->ranges), range_group) < 0)
+                return -ENOMEM;
+        for (size_t i = 1; i < c->n_ranges; i++)
+                c->ranges[i].begins_pack = c->ranges[i].group != c->ranges[i - 1].group;
+        return 0;
+}
+
 static void begin_pass(struct tiering *t, const struct backlog *b) {
         struct copy *c = &t->copy;
 
@@ -279,7 +325,10 @@ static void begin_pass(struct tiering *t, const struct backlog *b) {
         c->max_index = bound_pass(t, b);
         t->inflow = b->total_bytes / (uint64_t) MAX(b->age_ms, INT64_C(1)) * 1000;
         t->notes.is_stuck = false;
-        next_object(t);
+        if (separate_ranges(t) < 0)
+                tiering_end(t, -ENOMEM);
+        else
+                next_object(t);
 }
 
 /* ---- When it is due ---- */

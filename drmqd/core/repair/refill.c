@@ -314,6 +314,11 @@ static int copy_row(struct refill *f) {
 /* Returns false if no partition is left. */
 static bool begin_partition(struct refill *f) {
         if (f->input->health != PACK_UNREADABLE) {
+                /* While this file was missing, the repair of a sibling may have fetched one of its partitions. */
+                while (f->n_begun < f->input->n_extents &&
+                       store_sibling_has(
+                               f->store, f->at, f->input->extents[f->n_begun].partition_id))
+                        f->n_begun++;
                 f->is_in_extent = f->n_begun < f->input->n_extents;
                 if (f->is_in_extent)
                         pack_cursor_begin(&f->cursor, f->input->extents + f->n_begun++);
@@ -379,6 +384,7 @@ static int task_step(struct cleaner_task *t, uint64_t *io_bytes) {
         if (f->has_lost && !f->has_gained)
                 return -ENODATA; /* I3 */
 
+        pack_writer_set_slot(f->writer, f->pack->info.slot);
         return pack_writer_finish(
                 f->writer, f->pack->info.first_index, f->pack->info.last_index, &f->result);
 }

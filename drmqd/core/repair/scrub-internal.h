@@ -10,11 +10,12 @@
 /* How soon the scrubber looks again while it waits for something that sends no event. */
 #define SCRUB_POLL_USEC (100 * USEC_PER_MSEC)
 
-/* Entry indices identify data files, because the cleaner renames and merges them. */
+/* Entry indices and a slot identify data files, because the cleaner renames and merges them. */
 struct scrub_place {
         uint64_t shard;
         enum file_kind kind;
         uint64_t first_index, last_index;
+        unsigned slot;
 };
 
 struct finding {
@@ -97,6 +98,8 @@ bool scrub_note_result(struct scrubber *x,
                        const struct scrub_place *place,
                        const struct file_report *report);
 /* Moves to the next file of the same shard. */
+/* Moves to the next kind of file, or to the next slot. Returns false at the end of the shard. */
+bool scrub_place_skip(struct scrub_place *place);
 void scrub_place_advance(struct scrub_place *place, const struct file_report *report);
 
 /* scrub-progress.c */

@@ -12,11 +12,11 @@ static char *progress_path(const struct scrubber *x, const char *suffix) {
 }
 
 static bool place_decode(const Drmq__Proto__ScrubPlace *m, struct scrub_place *ret) {
-        if (!m || m->kind >= _FILE_KIND_MAX)
+        if (!m || m->kind >= _FILE_KIND_MAX || m->slot >= PACK_SLOTS)
                 return false;
 
         *ret = (struct scrub_place){
-                m->shard, (enum file_kind) m->kind, m->first_index, m->last_index
+                m->shard, (enum file_kind) m->kind, m->first_index, m->last_index, m->slot
         };
         return true;
 }
@@ -28,6 +28,7 @@ static Drmq__Proto__ScrubPlace *place_encode(const struct scrub_place *p,
         m->kind = p->kind;
         m->first_index = p->first_index;
         m->last_index = p->last_index;
+        m->slot = p->slot;
         return m;
 }
 

@@ -30,8 +30,8 @@ void scrub_repair_wake(struct scrubber *x, usec_t usec) {
 /* ---- Findings ---- */
 
 static bool places_overlap(const struct scrub_place *a, const struct scrub_place *b) {
-        return a->shard == b->shard && a->kind == b->kind && a->first_index <= b->last_index &&
-               b->first_index <= a->last_index;
+        return a->shard == b->shard && a->kind == b->kind && a->slot == b->slot &&
+               a->first_index <= b->last_index && b->first_index <= a->last_index;
 }
 
 struct finding *scrub_suspect(struct scrubber *x, const struct scrub_place *place) {
@@ -71,10 +71,12 @@ static void finding_free(struct scrubber *x, struct finding *f) {
 
 static struct finding *
 suspect_pack(struct scrubber *x, const struct shard *s, const struct pack *p) {
-        return scrub_suspect(
-                x,
-                &(struct scrub_place){
-                        s->number, FILE_DATA, p->info.first_index, p->info.last_index });
+        return scrub_suspect(x,
+                             &(struct scrub_place){ s->number,
+                                                    FILE_DATA,
+                                                    p->info.first_index,
+                                                    p->info.last_index,
+                                                    p->info.slot.number });
 }
 
 void scrubber_doubt(struct scrubber *x, const struct shard *s, const struct pack *p) {

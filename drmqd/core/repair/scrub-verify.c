@@ -66,13 +66,13 @@ static void on_step(struct probe *p, int r, uint64_t n_bytes) {
 
 /* Return: as probe_begin(); 0 if no file is left. */
 static int begin_file(struct verification *v, struct shard *s) {
-        for (;; v->place.kind++) {
+        for (;;) {
                 const int r =
                         v->place.first_index > v->place.last_index
                                 ? 0
                                 : probe_begin(&v->probe, s, &v->place, /* uses_cache= */ false);
 
-                if (r != 0 || v->place.kind == FILE_DATA)
+                if (r != 0 || !scrub_place_skip(&v->place))
                         return r;
         }
 }

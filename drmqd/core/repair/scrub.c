@@ -69,6 +69,7 @@ int probe_begin(struct probe *p,
                                    .log = s->log,
                                    .index = place->kind == FILE_CHECKPOINTS ? s->checkpoint_index
                                                                             : place->first_index,
+                                   .slot = place->slot,
                                    .uses_cache = uses_cache,
                            },
                            &p->check);
@@ -110,7 +111,8 @@ bool scrub_note_result(struct scrubber *x,
                                                     &(struct scrub_place){ place->shard,
                                                                            place->kind,
                                                                            report->first_index,
-                                                                           report->last_index });
+                                                                           report->last_index,
+                                                                           place->slot });
 }
 
 void scrub_place_advance(struct scrub_place *place, const struct file_report *report) {
@@ -118,6 +120,17 @@ void scrub_place_advance(struct scrub_place *place, const struct file_report *re
                 place->first_index = report->last_index + 1;
         else
                 place->kind++;
+}
+
+bool scrub_place_skip(struct scrub_place *place) {
+        if (place->kind != FILE_DATA)
+                place->kind++;
+        else if (place->slot + 1 < PACK_SLOTS) {
+                place->slot++;
+                place->first_index = 0;
+        } else
+                return false;
+        return true;
 }
 
 /* ---- The pass ---- */
@@ -199,11 +212,9 @@ static void end_pass(struct scrubber *x) {
 }
 
 static void next_kind(struct scrubber *x) {
-        if (x->place.kind == FILE_DATA)
+        if (!scrub_place_skip(&x->place))
                 x->place =
                         (struct scrub_place){ .shard = x->place.shard + 1, .kind = FILE_HARDSTATE };
-        else
-                x->place.kind++;
 }
 
 static void begin_file(struct scrubber *x) {

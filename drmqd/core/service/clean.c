@@ -93,6 +93,8 @@ fill_status(const struct broker *b, const struct shard *s, Drmq__Proto__CleanerS
         a->read_bytes = c.read_bytes;
         a->written_bytes = c.written_bytes;
         a->freed_bytes = c.freed_bytes;
+        a->deleted_age_ms = c.deleted_age_ms;
+        a->older_bytes = c.older_bytes;
 }
 
 void handle_clean(struct request *r) {

@@ -56,7 +56,7 @@ static uint64_t count(const struct shard *s,
                 const struct pack_extent *e = pack_extent(store->packs[i], p->id);
                 uint64_t n_live;
 
-                if (store->packs[i]->health == PACK_UNREADABLE) {
+                if (store_may_have_lost(store, i, p->id)) {
                         stored_end = offset;
                         break;
                 }

@@ -13,7 +13,7 @@ struct shard_child {
         /* The parent's. It differs from the seed's only after a recovery or a restore. */
         uint8_t *membership;
         size_t membership_bytes;
-        bool may_lose;
+        bool may_lose, has_slots;
 };
 
 bool shard_may_create_child(const struct shard *parent) {
@@ -50,6 +50,7 @@ int shard_child_new(struct shard *parent, struct shard_child **ret) {
                 return -ENOMEM;
         c->io = parent->io;
         c->may_lose = !shard_has_others(parent);
+        c->has_slots = cleaner_grouping(parent->cleaner);
         c->store = store_ref(shard_log_store(parent->log));
         c->seed = seed_copy(s->moved.seed);
         c->membership = s->membership ? mem_dup(s->membership, s->membership_bytes) : NULL;
@@ -105,6 +106,7 @@ static int write_files(struct shard_child *c, const char *dir, const struct stat
                                    .next_entry = next_entry,
                                    .userdata = c,
                                    .may_lose = c->may_lose,
+                                   .has_slots = c->has_slots,
                            });
 }
 

@@ -107,6 +107,8 @@ struct shard_events {
         /* We lead, and the log's limits are about to delete messages. Returns true if they must wait until
          * the topic settings in this log are current; retention_check() follows. May be NULL. */
         bool (*awaits_policies)(void *userdata, struct shard *s);
+        /* Returns this node's state of shard 0. May be NULL. */
+        const struct state *(*metadata)(void *userdata);
         /* Raft's timer of this shard has fired. Those of others may be due at the same moment:
          * shard_tick() of all, so that what they say travels together. May be NULL. */
         void (*on_tick)(void *userdata);

@@ -483,6 +483,10 @@ bool journal_close(struct journal *j) {
         return false;
 }
 
+bool journal_close_older(struct journal *j, usec_t usec) {
+        return (j && j->created_usec > usec) || journal_close(j);
+}
+
 /* ---- Members ---- */
 
 static bool can_take(const struct journal_member *m, const struct journal_request *request) {

@@ -65,6 +65,8 @@ void journal_configure(struct journal *j, const struct journal_config *config);
 /* Starts to seal all runs and remove the file. Returns true if there is no file, or if @j is NULL.
  * Otherwise on_closed() and each member's on_turn() follow. */
 bool journal_close(struct journal *j);
+/* Like journal_close(), but leaves a file that was created after @usec, and returns true for it. */
+bool journal_close_older(struct journal *j, usec_t usec);
 
 struct journal_stats {
         uint64_t n_records;     /* each with one sync */

@@ -45,7 +45,10 @@ static bool is_needed(const struct child_order *o, const struct pack *p) {
         for (size_t i = 0; i < p->n_extents; i++)
                 if (find_partition(o, p->extents[i].partition_id))
                         return true;
-        return p->health == PACK_UNREADABLE;
+        for (size_t i = 0; p->health == PACK_UNREADABLE && i < o->n_partitions; i++)
+                if (pack_may_have(p, o->partitions[i].id))
+                        return true;
+        return false;
 }
 
 /* A file that is missing in the parent is missing in the child too, which reports and repairs it. */
@@ -64,7 +67,10 @@ static int link_pack(struct child *c, const struct pack *from) {
                 r = link_file(c->io, from->path, to->path);
         if (r >= 0 && from->info.has_segment)
                 r = link_file(c->io, from->data_path, to->data_path);
-        return r < 0 ? r : store_replace(c->store, c->store->n_packs, 0, to);
+        if (r < 0)
+                return r;
+        pack_set_notes(to, &from->notes);
+        return store_replace(c->store, c->store->n_packs, 0, to);
 }
 
 static int inherit_store(struct child *c) {
@@ -158,8 +164,10 @@ static int write_pack(struct child *c, uint64_t last_index) {
         r = pack_writer_new(c->io, c->dir, c->order->shard, /* segment_path= */ NULL, 0, &w);
         for (const struct pack_row *row = c->rows; r >= 0 && row < c->rows + c->n_rows; row++)
                 r = pack_writer_add(w, row, row->n_bytes > 0 ? c->batches.data + row->pos : NULL);
-        if (r >= 0)
+        if (r >= 0) {
+                pack_writer_set_slot(w, (struct pack_slot){ .is_set = c->order->has_slots });
                 r = pack_writer_finish(w, first_index, last_index, &pack);
+        }
         c->n_rows = c->batches.size = 0;
         return r < 0 ? r : store_replace(c->store, c->store->n_packs, 0, pack);
 }

@@ -25,7 +25,8 @@ struct child_order {
         /* Returns the parent's entries after that store and up to the checkpoint, as log_scan_next() does. */
         int (*next_entry)(void *userdata, struct entry *ret);
         void *userdata;
-        bool may_lose; /* record missing and corrupt batches as lost ranges instead of failing */
+        bool may_lose;  /* record missing and corrupt batches as lost ranges instead of failing */
+        bool has_slots; /* the cluster has FEATURE_LEVEL_STRETCHES */
 };
 
 /* Fills the empty directory @dir, and syncs it. It changes no reference counts, so it may run in a job. Blocks.

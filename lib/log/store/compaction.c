@@ -55,14 +55,19 @@ struct compaction {
         size_t n_mapped;      /* parts */
         uint64_t offset;      /* where reading continues, in that part or in the extent below */
         uint64_t swept_index; /* the packs that end at or before this entry are done */
-        uint64_t pack_id;     /* of the pack that is being searched or is to be rewritten */
-        size_t n_searched;    /* extents of that pack */
+        uint64_t done_ids[2 * PACK_SLOTS]; /* I5: of the stretch after that entry */
+        size_t n_done;
+        uint64_t pack_id;  /* of the pack that is being searched or is to be rewritten */
+        size_t n_searched; /* extents of that pack */
 
         /* The current task. */
         const struct store *store;
         const struct store_rules *rules;
         size_t at; /* the position of that pack */
-        unsigned n_steps;
+        unsigned n_steps, n_rewrites;
+        uint64_t rewritten_bytes;
+        bool is_yielding; /* it has used up its steps, or the next pack has to wait for space */
+        bool has_checked_space;
         struct store_rewrite *rewrite;
         struct compaction_sums sums;
 
@@ -388,12 +393,49 @@ search_row(struct compaction *c, struct pack_cursor *cursor, const struct pack_r
         return 0;
 }
 
+/* If the list is full, it starts over, and some packs are searched again. */
+static void mark_done(struct compaction *c, const struct pack *p) {
+        c->n_done %= ELEMENTSOF(c->done_ids);
+        c->done_ids[c->n_done++] = p->info.id;
+}
+
+static bool may_have_part(const struct compaction *c, const struct pack *p) {
+        for (const struct pack_span *s = p->notes.spans; s < p->notes.spans + p->notes.n_spans;
+             s++) {
+                size_t low = 0, high = c->n_parts;
+
+                while (low < high) {
+                        const size_t middle = low + (high - low) / 2;
+
+                        if (c->parts[middle].before.id < s->first)
+                                low = middle + 1;
+                        else
+                                high = middle;
+                }
+                if (low < c->n_parts && c->parts[low].before.id <= s->last)
+                        return true;
+        }
+        return p->notes.n_spans == 0;
+}
+
+static bool is_done(const struct compaction *c, const struct pack *p) {
+        for (size_t i = 0; i < c->n_done; i++)
+                if (c->done_ids[i] == p->info.id)
+                        return true;
+        return p->info.last_index <= c->swept_index || p->health == PACK_UNREADABLE ||
+               !may_have_part(c, p);
+}
+
 /* Moves to the first pack that is not done. If that is not the one from before, its search starts over. */
 static void find_pack(struct compaction *c) {
         const struct store *s = c->store;
 
-        while (c->at < s->n_packs && s->packs[c->at]->info.last_index <= c->swept_index)
-                c->at++;
+        for (; c->at < s->n_packs && is_done(c, s->packs[c->at]); c->at++)
+                if (s->packs[c->at]->info.last_index > c->swept_index &&
+                    (c->at + 1 == store_stretch_end(s, c->at) || BUG(SKIP_SIBLING))) {
+                        c->swept_index = s->packs[c->at]->info.last_index;
+                        c->n_done = 0;
+                }
         if (c->at < s->n_packs && s->packs[c->at]->info.id == c->pack_id)
                 return;
 
@@ -410,7 +452,8 @@ static int search_step(struct compaction *c, uint64_t *io_bytes) {
                 int r = 1;
 
                 if (c->n_searched == pack->n_extents) {
-                        c->swept_index = pack->info.last_index;
+                        mark_done(c, pack);
+                        c->at = store_stretch_begin(c->store, c->at);
                         find_pack(c);
                         continue;
                 }
@@ -458,6 +501,23 @@ edit_row(void *userdata, const struct pack_row *row, const uint8_t *batch, struc
 
 /* ---- Tasks ---- */
 
+static int begin_rewrite(struct compaction *c) {
+        c->has_checked_space = false;
+        return store_rewrite_new(c->io,
+                                 &(struct store_rewrite_order){
+                                         .dir = c->order.dir,
+                                         .store = c->store,
+                                         .at = c->at,
+                                         .n_packs = 1,
+                                         .hints = c->order.hints,
+                                         .rules = c->rules,
+                                         .gather_bytes = key_map_spare_bytes(&c->map),
+                                         .edit = edit_row,
+                                         .userdata = c,
+                                 },
+                                 &c->rewrite);
+}
+
 int compaction_begin(struct compaction *c,
                      const struct store *next,
                      const struct store_rules *rules) {
@@ -468,8 +528,9 @@ int compaction_begin(struct compaction *c,
                         return -ESTALE;
         }
         for (size_t i = 0; i < next->n_packs; i++)
-                if (next->packs[i]->health == PACK_UNREADABLE)
-                        return -EBADMSG;
+                for (size_t k = 0; next->packs[i]->health == PACK_UNREADABLE && k < c->n_parts; k++)
+                        if (store_may_have_lost(next, i, c->parts[k].before.id))
+                                return -EBADMSG;
 
         if (!c->is_sorted && c->n_aborted > 0)
                 qsort(c->aborted, c->n_aborted, sizeof(*c->aborted), aborted_compare);
@@ -477,24 +538,12 @@ int compaction_begin(struct compaction *c,
         c->store = next;
         c->rules = rules;
         c->at = 0;
-        c->n_steps = 0;
+        c->n_steps = c->n_rewrites = 0;
+        c->rewritten_bytes = 0;
+        c->is_yielding = false;
         if (c->phase != PHASE_MAP)
                 find_pack(c);
-        if (c->phase != PHASE_REWRITE)
-                return 0;
-
-        return store_rewrite_new(c->io,
-                                 &(struct store_rewrite_order){
-                                         .dir = c->order.dir,
-                                         .shard = next->shard,
-                                         .packs = next->packs + c->at,
-                                         .n_packs = 1,
-                                         .rules = rules,
-                                         .gather_bytes = key_map_spare_bytes(&c->map),
-                                         .edit = edit_row,
-                                         .userdata = c,
-                                 },
-                                 &c->rewrite);
+        return c->phase == PHASE_REWRITE ? begin_rewrite(c) : 0;
 }
 
 static bool has_space(const struct compaction *c) {
@@ -509,42 +558,75 @@ static bool has_space(const struct compaction *c) {
 int compaction_step(struct compaction *c, uint64_t *io_bytes) {
         int r;
 
-        c->n_steps++;
+        if (c->rewrite && !c->has_checked_space && !has_space(c)) {
+                /* The packs that this task has replaced are freed only after it. */
+                c->is_yielding = true;
+                return c->n_rewrites > 0 ? 0 : -ENOSPC;
+        }
+        c->has_checked_space = true;
         if (c->rewrite)
-                return c->n_steps == 1 && !has_space(c) ? -ENOSPC
-                                                        : store_rewrite_step(c->rewrite, io_bytes);
+                return store_rewrite_step(c->rewrite, io_bytes);
 
         r = c->phase == PHASE_MAP ? map_step(c, io_bytes) : search_step(c, io_bytes);
-        return r < 0 ? r : c->phase < PHASE_REWRITE && c->n_steps < STEPS_PER_TASK;
+        if (r < 0 || c->phase >= PHASE_REWRITE)
+                return r;
+        c->is_yielding = ++c->n_steps >= STEPS_PER_TASK;
+        return !c->is_yielding;
 }
 
-int compaction_commit(struct compaction *c, struct store *next) {
-        const struct pack *old = c->rewrite ? next->packs[c->at] : NULL;
-        int r;
-
-        if (!old && c->phase != PHASE_DONE)
-                return 0;
-
+/* @old: the pack that was rewritten, or NULL at the end of the pass. */
+static int record_progress(const struct compaction *c, const struct pack *old, struct store *next) {
         for (const struct part *p = c->parts; p < c->parts + c->n_parts; p++) {
                 const struct pack_extent *e = old ? pack_extent(old, p->before.id) : NULL;
                 struct store_partition *to;
 
                 if (old && !e)
                         continue;
-                r = store_get_partition(next, p->before.id, &to);
-                if (r < 0)
-                        return r;
+                if (store_get_partition(next, p->before.id, &to) < 0)
+                        return -ENOMEM;
                 to->tombstone_offset = MAX(to->tombstone_offset,
                                            MIN(p->tombstone_end, e ? e->next_offset : UINT64_MAX));
                 if (!old)
                         to->compacted_offset = p->end; /* I1 */
         }
-        if (!old)
-                return 1;
+        return 0;
+}
 
-        c->swept_index = old->info.last_index;
-        r = store_replace(next, c->at, 1, store_rewrite_result(c->rewrite));
-        return r < 0 ? r : 1;
+static int end_rewrite(struct compaction *c, struct store *next) {
+        const struct pack *old = next->packs[c->at];
+        struct pack *const *results;
+        int r;
+
+        c->n_rewrites++;
+        c->rewritten_bytes += pack_disk_bytes(&old->info);
+        c->at = store_stretch_begin(next, c->at);
+        r = record_progress(c, old, next) ?: store_rewrite_commit(c->rewrite, next);
+        if (r < 0)
+                return r;
+
+        for (size_t i = store_rewrite_results(c->rewrite, &results); i > 0; i--)
+                mark_done(c, results[i - 1]);
+        c->rewrite = store_rewrite_free(c->rewrite);
+        find_pack(c);
+        return 0;
+}
+
+int compaction_commit(struct compaction *c, struct store *next) {
+        const int r = c->rewrite && !c->is_yielding ? end_rewrite(c, next) : 0;
+
+        if (r < 0)
+                return r;
+        if (c->phase == PHASE_DONE)
+                return record_progress(c, /* old= */ NULL, next) ?: 1;
+        if (c->is_yielding || c->n_rewrites == STORE_SERIES_REWRITES_MAX)
+                return c->n_rewrites > 0;
+        if (c->n_rewrites > 0 &&
+            c->rewritten_bytes + (c->phase == PHASE_REWRITE
+                                          ? pack_disk_bytes(&next->packs[c->at]->info)
+                                          : 0) >
+                    STORE_SERIES_BYTES_MAX)
+                return 1;
+        return (c->phase == PHASE_REWRITE ? begin_rewrite(c) : 0) ?: STORE_TASK_GOES_ON;
 }
 
 int compaction_end(struct compaction *c, struct compaction_sums *sums) {

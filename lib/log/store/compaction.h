@@ -7,8 +7,8 @@
  * rewrites those that hold a superseded message or an old tombstone. All partitions share a pass, so a pack
  * is rewritten once for all of them.
  *
- * A pass is a series of tasks (drmqd/core/shard/cleaner/cleaner.h), each of which rewrites at most one pack. Others
- * may change the store in between.
+ * A pass is a series of tasks (drmqd/core/shard/cleaner/cleaner.h), each of which rewrites one large pack or several
+ * small ones. Others may change the store in between.
  *
  *  I1  No message below compacted_offset is superseded by another one below it. That offset moves only
  *      with the last task, so an interrupted pass is simply repeated.
@@ -18,6 +18,8 @@
  *      batches with a time to live, supersede nothing.
  *  I4  No aborted batch is left below compacted_offset, and none supersedes anything. Transaction markers
  *      and the empty batches of a mirror are not messages, and are dropped together with the tombstones around them.
+ *  I5  A stretch is done only when each of its current packs is. Between two tasks, a partition can move to any
+ *      sibling, so the packs that are done are known by their ids and not by their positions.
  */
 
 #include "log/store/store-rewrite.h"
@@ -27,6 +29,7 @@ struct compaction;
 struct compaction_order {
         const char *dir; /* borrowed */
         size_t map_bytes;
+        const struct grouping_hints *hints; /* borrowed; see store_rewrite_order */
         uint64_t floor_bytes; /* to leave free if a rewrite frees nothing, because of other links */
         /* Continue after a range that is recorded as lost. It may have held a tombstone, so this is safe
          * only if no other replica can bring it back. */
@@ -59,6 +62,7 @@ int compaction_begin(struct compaction *c,
                      const struct store *next,
                      const struct store_rules *rules);
 int compaction_step(struct compaction *c, uint64_t *io_bytes);
+/* Return: 0 nothing has changed; 1 save @next; STORE_TASK_GOES_ON. */
 int compaction_commit(struct compaction *c, struct store *next);
 /* Ends a task that has succeeded, and adds its work to @sums.
  * Return: 1 another task must follow; 0 the pass is complete; -EBADMSG it is complete, but a partition was

@@ -92,11 +92,45 @@ cut_lost(void *userdata, const struct pack_row *row, const uint8_t *batch, struc
         return r < 0 ? r : 1;
 }
 
+/* Sets @ret to the part of the pack at position @at that follows keep_index, or to NULL if it has none. */
+static int cut_pack(struct building *b, size_t at, struct pack **ret) {
+        _cleanup_(store_rewrite_freep) struct store_rewrite *w = NULL;
+        const struct pack *p = b->next->packs[at];
+        struct pack_info info = p->info;
+        struct pack *const *results;
+        uint64_t n_bytes = 0;
+        int r;
+
+        if (p->health == PACK_UNREADABLE) {
+                info.first_index = b->keep_index + 1;
+                r = pack_open(/* io= */ NULL, b->incoming, b->next->shard, &info, ret);
+        } else {
+                r = store_rewrite_new(b->io,
+                                      &(struct store_rewrite_order){
+                                              .dir = b->incoming,
+                                              .store = b->next,
+                                              .at = at,
+                                              .n_packs = 1,
+                                              .after_index = b->keep_index,
+                                              .may_lose = true,
+                                              .edit = cut_lost,
+                                              .userdata = b,
+                                      },
+                                      &w);
+                while (r >= 0 && (r = store_rewrite_step(w, &n_bytes)) > 0)
+                        ;
+                if (r >= 0 && store_rewrite_results(w, &results) > 0)
+                        *ret = pack_ref(results[0]);
+        }
+        if (*ret)
+                pack_set_notes(*ret, &p->notes);
+        return r;
+}
+
 /* Removes from the sender's store everything up to keep_index. */
 static int cut_sent(struct building *b) {
-        _cleanup_(store_rewrite_freep) struct store_rewrite *w = NULL;
+        struct pack *cut[PACK_SLOTS] = {};
         struct store *s = b->next;
-        uint64_t n_bytes = 0;
         size_t n = 0;
         int r;
 
@@ -105,29 +139,18 @@ static int cut_sent(struct building *b) {
         r = store_replace(s, 0, n, NULL);
         if (r < 0 || s->n_packs == 0 || s->packs[0]->info.first_index > b->keep_index)
                 return r;
-        if (s->packs[0]->health == PACK_UNREADABLE) {
-                s->packs[0]->info.first_index = b->keep_index + 1;
-                return 0;
-        }
 
-        r = store_rewrite_new(b->io,
-                              &(struct store_rewrite_order){
-                                      .dir = b->incoming,
-                                      .shard = s->shard,
-                                      .packs = s->packs,
-                                      .n_packs = 1,
-                                      .after_index = b->keep_index,
-                                      .may_lose = true,
-                                      .edit = cut_lost,
-                                      .userdata = b,
-                              },
-                              &w);
-        if (r < 0)
-                return r;
-        do
-                r = store_rewrite_step(w, &n_bytes);
-        while (r > 0);
-        return r < 0 ? r : store_replace(s, 0, 1, store_rewrite_result(w));
+        n = store_stretch_end(s, 0);
+        for (size_t i = 0; r >= 0 && i < n; i++)
+                r = cut_pack(b, i, cut + i);
+        if (r >= 0)
+                r = store_replace(s, 0, n, NULL);
+        for (size_t i = 0; i < n; i++) {
+                if (r >= 0 && cut[i])
+                        r = store_insert(s, cut[i]);
+                pack_unref(cut[i]);
+        }
+        return r;
 }
 
 /* A file that has gone missing makes the pack unreadable, as it is in the receiver's own store. */
@@ -150,8 +173,10 @@ static int add_own(struct building *b) {
                         r = link_file(b, own->data_path, own->info.id, PACK_SEGMENT_SUFFIX);
                 if (r >= 0)
                         r = pack_open(b->io, b->incoming, b->own->shard, &own->info, &p);
-                if (r >= 0)
+                if (r >= 0) {
+                        pack_set_notes(p, &own->notes);
                         r = store_replace(b->next, i, 0, p);
+                }
                 if (r < 0)
                         return r;
         }

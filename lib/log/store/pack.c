@@ -14,6 +14,10 @@
 
 #define PACK_MAGIC UINT32_C(0x4b505244) /* "DRPK" */
 #define PACK_VERSION 1u
+/* The pack has a slot. Older releases must reject it, because they would keep only one pack of each stretch. */
+#define PACK_VERSION_SLOT 2u
+#define FLAG_SEGMENT 1u
+#define FLAG_SLOT 2u
 #define ID_DIGITS 20
 /* A passing read error must not make a batch count as lost. */
 #define READ_ATTEMPTS 3u
@@ -110,6 +114,18 @@ static void extent_decode(struct byte_reader *b, struct pack_extent *ret) {
         ret->max_expires_ms = (int64_t) byte_reader_le64(b);
 }
 
+static uint32_t info_flags(const struct pack_info *info) {
+        const struct pack_slot s = info->slot;
+
+        return (info->has_segment ? FLAG_SEGMENT : 0) |
+               (s.is_set ? FLAG_SLOT | (uint32_t) s.number << 8U | (uint32_t) s.n_written << 16U
+                         : 0);
+}
+
+static uint32_t info_version(const struct pack_info *info) {
+        return info->slot.is_set ? PACK_VERSION_SLOT : PACK_VERSION;
+}
+
 void pack_info_encode(const struct pack_info *info, struct byte_writer *w) {
         byte_writer_le64(w, info->id);
         byte_writer_le64(w, info->first_index);
@@ -119,7 +135,7 @@ void pack_info_encode(const struct pack_info *info, struct byte_writer *w) {
         byte_writer_le32(w, info->data_bytes);
         byte_writer_le32(w, info->n_rows);
         byte_writer_le32(w, info->n_extents);
-        byte_writer_le32(w, info->has_segment);
+        byte_writer_le32(w, info_flags(info));
 }
 
 int pack_info_decode(struct byte_reader *b, struct pack_info *ret) {
@@ -134,10 +150,15 @@ int pack_info_decode(struct byte_reader *b, struct pack_info *ret) {
         ret->n_rows = byte_reader_le32(b);
         ret->n_extents = byte_reader_le32(b);
         flags = byte_reader_le32(b);
-        ret->has_segment = flags == 1;
+        ret->has_segment = flags & FLAG_SEGMENT;
+        ret->slot = (struct pack_slot){ flags & FLAG_SLOT,
+                                        (uint8_t) (flags >> 8U),
+                                        (uint8_t) (flags >> 16U) };
 
-        if (b->failed || flags > 1 || ret->id == 0 || ret->first_index > ret->last_index ||
-            ret->n_extents == 0 || ret->n_extents > ret->n_rows || ret->first_time_ms < 0 ||
+        if (b->failed || flags != info_flags(ret) || ret->slot.number >= PACK_SLOTS ||
+            ret->slot.n_written > PACK_SLOTS || ret->id == 0 ||
+            ret->first_index > ret->last_index || ret->n_extents == 0 ||
+            ret->n_extents > ret->n_rows || ret->first_time_ms < 0 ||
             ret->first_time_ms > ret->last_time_ms)
                 return -EBADMSG;
         return 0;
@@ -176,7 +197,7 @@ static int table_encode(const struct pack *p, uint64_t shard, struct byte_writer
         at = w->size;
         byte_writer_le32(w, 0);
         byte_writer_le32(w, PACK_MAGIC);
-        byte_writer_le32(w, PACK_VERSION);
+        byte_writer_le32(w, info_version(&p->info));
         byte_writer_le32(w, w->failed ? 0 : crc32c(0, w->data, at));
         byte_writer_le64(w, shard);
         pack_info_encode(&p->info, w);
@@ -193,12 +214,13 @@ int pack_decode_trailer(const uint8_t *p, uint64_t shard, uint64_t id, struct pa
         if (le32_load(p + 4) != PACK_MAGIC ||
             le32_load(p) != crc32c(0, p + 4, PACK_TRAILER_BYTES - 4))
                 return -EBADMSG;
-        if (le32_load(p + 8) != PACK_VERSION)
+        if (le32_load(p + 8) != PACK_VERSION && le32_load(p + 8) != PACK_VERSION_SLOT)
                 return -EPROTONOSUPPORT;
 
         byte_reader_init(&b, p + 24, PACK_INFO_BYTES);
         /* A shard inherits packs from the shards that it was split from, which have lower numbers. */
-        if (le64_load(p + 16) > shard || pack_info_decode(&b, ret) < 0 || ret->id != id)
+        if (le64_load(p + 16) > shard || pack_info_decode(&b, ret) < 0 || ret->id != id ||
+            le32_load(p + 8) != info_version(ret))
                 return -EBADMSG;
         return 0;
 }
@@ -347,7 +369,8 @@ static int extent_compare(const void *key, const void *e) {
 }
 
 const struct pack_extent *pack_extent(const struct pack *p, uint64_t partition_id) {
-        if (p->n_extents == 0)
+        if (p->n_extents == 0 || partition_id < p->extents->partition_id ||
+            partition_id > p->extents[p->n_extents - 1].partition_id)
                 return NULL;
 
         return bsearch(
@@ -500,6 +523,7 @@ int pack_open(struct io *io,
         } else if (r < 0)
                 return r;
 
+        pack_find_spans(p);
         *ret = TAKE_PTR(p);
         return 0;
 }
@@ -910,6 +934,14 @@ int pack_writer_add(struct pack_writer *w, const struct pack_row *row, const uin
         return w->data.size >= WRITE_BUFFER_BYTES ? writer_flush(w, &w->data) : 0;
 }
 
+bool pack_writer_is_empty(const struct pack_writer *w) {
+        return w->pack->info.n_rows == 0;
+}
+
+void pack_writer_set_slot(struct pack_writer *w, struct pack_slot slot) {
+        w->pack->info.slot = slot;
+}
+
 int pack_writer_sync(struct pack_writer *w) {
         int r;
 
@@ -955,6 +987,7 @@ int pack_writer_finish(struct pack_writer *w,
         if (r < 0)
                 return r;
 
+        pack_find_spans(p);
         *ret = TAKE_PTR(w->pack);
         return 0;
 }

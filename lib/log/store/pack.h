@@ -33,6 +33,15 @@
 #define PACK_TRAILER_BYTES 80u
 #define PACK_SUFFIX ".pack"
 #define PACK_SEGMENT_SUFFIX ".seg"
+#define PACK_SLOTS 8u
+#define PACK_SPANS_MAX 4u
+
+/* The place of a pack in its stretch (log/store/store.h). A pack that has a slot is written in version 2. */
+struct pack_slot {
+        bool is_set;
+        uint8_t number; /* below PACK_SLOTS; 0 if it is not set */
+        uint8_t n_written; /* the packs that one separating rewrite has made; 0: this one was never separated */
+};
 
 /* Identifies a pack. It is stored in the pack's trailer and in the manifest. */
 struct pack_info {
@@ -42,6 +51,17 @@ struct pack_info {
         uint32_t data_bytes;                 /* of the batches, or of the segment */
         uint32_t n_rows, n_extents;
         bool has_segment;
+        struct pack_slot slot;
+};
+
+/* What only the manifest stores about a pack. */
+struct pack_notes {
+        int64_t dead_ms; /* since when it has held deleted messages; 0: it holds none */
+        /* Ascending ranges of ids that include all of its partitions. If there are none, it may have any. */
+        unsigned n_spans;
+        struct pack_span {
+                uint64_t first, last;
+        } spans[PACK_SPANS_MAX];
 };
 
 struct pack_row {
@@ -81,14 +101,19 @@ enum pack_health {
 struct pack_usage {
         bool is_known;
         uint64_t signature;  /* of the rules that it was counted under */
+        uint64_t digest;     /* store_rules_digest() when that was last compared */
+        int64_t expires_ms;  /* the earliest of its batches */
         uint64_t live_bytes; /* of batches and rows */
         uint32_t live_rows;
+        bool has_deleted;        /* it holds a batch of which every message is deleted */
+        bool has_lost;           /* it records a lost range */
         bool must_erase;         /* it holds purged messages */
         bool is_corrupt;         /* a rewrite failed */
         bool has_sparse_batches; /* a rewrite would remove messages from some of its batches */
         bool keeps_batches;      /* that has failed, so all batches count in full */
         bool is_padded;          /* its segment is much larger than its batches */
         bool is_scattered;       /* its segment interleaves small batches of many partitions */
+        bool is_mixed;           /* it has never been separated, and a rewrite would do so */
         usec_t dying_usec;       /* since when it has been half dead or padded; 0: it is not */
 };
 
@@ -100,8 +125,12 @@ struct pack {
         enum pack_health health;
         struct pack_extent *extents; /* by partition id */
         size_t n_extents;
+        struct pack_notes notes;
         struct pack_usage usage;
-        usec_t sort_usec; /* the cleaner has deferred sorting it until then; 0: it never has */
+        uint64_t
+                rules_index; /* it was written without what was deleted up to this entry; 0: unknown */
+        usec_t retry_usec; /* there was no room to rewrite it, and it is left alone until then */
+        usec_t sort_usec;  /* the cleaner has deferred sorting it until then; 0: it never has */
         unsigned
                 n_sharers; /* the node's other shards that list it, when its cleaner last counted */
 };
@@ -129,12 +158,21 @@ uint64_t pack_disk_bytes(const struct pack_info *info);
 uint64_t pack_count_links(struct io *io, const struct pack *p);
 /* Returns the extent of a partition, or NULL. */
 const struct pack_extent *pack_extent(const struct pack *p, uint64_t partition_id);
+/* Sets notes.spans from the extents. */
+void pack_find_spans(struct pack *p);
+/* Whether the spans of the pack include the partition. */
+bool pack_may_have(const struct pack *p, uint64_t partition_id);
+/* Takes over the notes that a manifest has about the same file. */
+void pack_set_notes(struct pack *p, const struct pack_notes *notes);
 /* Whether @name is ID.pack or ID.seg. The paths are segment_path(dir, id, suffix). */
 bool pack_name_parse(const char *name, uint64_t *ret_id);
 
 void pack_info_encode(const struct pack_info *info, struct byte_writer *w);
 /* Return: 0; -EBADMSG. */
 int pack_info_decode(struct byte_reader *b, struct pack_info *ret);
+void pack_notes_encode(const struct pack_notes *notes, struct byte_writer *w);
+/* Return: 0; -EBADMSG. */
+int pack_notes_decode(struct byte_reader *b, struct pack_notes *ret);
 
 /* Decodes the last PACK_TRAILER_BYTES of a pack file. Return: 0; -EBADMSG; -EPROTONOSUPPORT. */
 int pack_decode_trailer(const uint8_t *p, uint64_t shard, uint64_t id, struct pack_info *ret);
@@ -247,6 +285,8 @@ int pack_row_describe(struct pack_row *row, const uint8_t *batch);
  * @batch: row.n_bytes to copy; NULL for a lost range, or if the pack has a segment (then set row.pos)
  * Return: 0; -EINVAL out of order; -EFBIG the pack would pass 4 GiB; -ENOSPC, -EIO, -ENOMEM. */
 int pack_writer_add(struct pack_writer *w, const struct pack_row *row, const uint8_t *batch);
+bool pack_writer_is_empty(const struct pack_writer *w);
+void pack_writer_set_slot(struct pack_writer *w, struct pack_slot slot);
 /* Writes and syncs the batches so far, so that the final sync is short. */
 int pack_writer_sync(struct pack_writer *w);
 /* Completes the file, and syncs it and its name.

@@ -11,7 +11,7 @@ struct store_adoption {
         const char *dir;
         struct store *next;
         const struct store_rules *rules;
-        bool may_lose;
+        bool may_lose, has_slots;
         struct segment **segments;
         size_t n_segments, at;
         uint64_t bad_index;
@@ -30,6 +30,7 @@ int store_adoption_new(struct shard_log *l,
                        struct store *next,
                        const struct store_rules *rules,
                        bool may_lose,
+                       bool has_slots,
                        struct store_adoption **ret) {
         struct store_adoption *a = new0(struct store_adoption, 1);
 
@@ -43,6 +44,7 @@ int store_adoption_new(struct shard_log *l,
                 .next = next,
                 .rules = rules,
                 .may_lose = may_lose,
+                .has_slots = has_slots,
                 .segments = new (struct segment *, n_max),
         };
         if (!a->segments) {
@@ -237,6 +239,7 @@ static int write_pack(struct store_adoption *a, const struct segment *s, struct 
         if (r <= 0)
                 return r;
 
+        pack_writer_set_slot(w, (struct pack_slot){ .is_set = a->has_slots });
         return pack_writer_finish(
                 w, MAX(s->header.first_index, a->next->last_index + 1), s->last_index, ret);
 }

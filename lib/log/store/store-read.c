@@ -59,7 +59,7 @@ size_t store_find(const struct store *s, uint64_t partition_id, uint64_t offset)
         for (low -= low > 0; low < s->n_packs; low++) {
                 const struct pack_extent *e = pack_extent(s->packs[low], partition_id);
 
-                if (e ? e->next_offset > offset : s->packs[low]->health == PACK_UNREADABLE)
+                if (e ? e->next_offset > offset : store_may_have_lost(s, low, partition_id))
                         break;
         }
         /* An unreadable pack cannot hold an offset that the next readable one begins with. */
@@ -281,7 +281,7 @@ int store_read(struct io *io,
                 struct pack *p = s->packs[i];
                 const struct pack_extent *e = pack_extent(p, q->partition_id);
 
-                if (p->health == PACK_UNREADABLE && !unreadable)
+                if (!unreadable && store_may_have_lost(s, i, q->partition_id))
                         unreadable = p;
                 if (!e)
                         continue;

@@ -18,8 +18,15 @@ struct store_rewrite {
         struct store_rewrite_order order;
         struct input inputs[STORE_REWRITE_PACKS_MAX];
         struct input *current; /* its cursor is inside an extent */
-        struct pack_writer *writer;
-        struct pack *result;
+        bool has_slots;
+        struct grouping grouping;
+        /* By group. */
+        struct pack_writer *writers[PACK_SLOTS];
+        uint8_t slots[PACK_SLOTS];
+        unsigned lost_group;        /* see plan_slots() */
+        struct pack_writer *writer; /* of the current extent */
+        struct pack *results[PACK_SLOTS];
+        size_t n_results;
         struct pack *bad_pack;
         struct pack_row bad_row;
         bool keeps_batches; /* for pack_usage */
@@ -30,36 +37,113 @@ static size_t gather_share(const struct store_rewrite_order *order, const struct
         uint64_t all_bytes = 0;
 
         for (size_t i = 0; i < order->n_packs; i++)
-                all_bytes += order->packs[i]->usage.live_bytes;
+                all_bytes += order->store->packs[order->at + i]->usage.live_bytes;
         return all_bytes == 0 ? order->gather_bytes / order->n_packs
                               : order->gather_bytes * p->usage.live_bytes / all_bytes;
+}
+
+/* An estimate, which takes all messages of the extent to be equally large. */
+static uint64_t live_bytes(const struct store_rules *rules, const struct pack_extent *e) {
+        const uint64_t n = e->next_offset - e->first_offset;
+        const uint64_t n_dead =
+                rules ? store_rules_count_dead(
+                                rules, e->partition_id, e->first_offset, e->next_offset)
+                      : 0;
+
+        return (uint64_t) ((unsigned __int128) (e->n_bytes +
+                                                (uint64_t) e->n_rows * PACK_ROW_BYTES) *
+                           (n - n_dead) / n);
+}
+
+/* A pack that has siblings was separated before, and is divided further only if its topics have changed.
+ * @taken: a bit for the slot of each sibling that stays */
+static int plan_groups(struct store_rewrite *w, unsigned taken, uint64_t stretch_bytes) {
+        const struct grouping_limits limits = { stretch_bytes,
+                                                1,
+                                                PACK_SLOTS - (unsigned) __builtin_popcount(taken) };
+
+        for (const struct input *in = w->inputs; in < w->inputs + w->order.n_packs; in++)
+                for (size_t i = 0; i < in->pack->n_extents; i++) {
+                        const struct pack_extent *e = in->pack->extents + i;
+                        const uint64_t n_bytes = live_bytes(w->order.rules, e);
+
+                        if (n_bytes > 0 && grouping_add(&w->grouping, e->partition_id, n_bytes) < 0)
+                                return -ENOMEM;
+                }
+        return grouping_plan(&w->grouping, w->order.hints, taken ? limits : GROUPING_WIDE);
+}
+
+/* The scrubber knows a damaged pack by its entries and its slot, so lost ranges stay in the slot that they had. */
+static void plan_slots(struct store_rewrite *w, unsigned taken) {
+        const struct pack *p = w->inputs->pack;
+        const uint8_t own = w->order.n_packs == 1 ? p->info.slot.number : 0;
+
+        for (size_t i = 0; i < p->n_extents; i++)
+                if (p->extents[i].n_lost > 0)
+                        w->lost_group = grouping_find(&w->grouping, p->extents[i].partition_id);
+
+        taken |= 1U << own;
+        for (unsigned i = 0; i < w->grouping.n_groups; i++) {
+                w->slots[i] = i == w->lost_group ? own : (uint8_t) __builtin_ctz(~taken);
+                taken |= 1U << w->slots[i];
+        }
+}
+
+static int plan_outputs(struct store_rewrite *w, struct io *io) {
+        const struct store_rewrite_order *o = &w->order;
+        const struct store *s = o->store;
+        uint64_t stretch_bytes = 0;
+        unsigned taken = 0;
+        int r = 0;
+
+        for (size_t i = store_stretch_begin(s, o->at); i < store_stretch_end(s, o->at); i++) {
+                stretch_bytes += pack_disk_bytes(&s->packs[i]->info);
+                if (i < o->at || i >= o->at + o->n_packs)
+                        taken |= 1U << s->packs[i]->info.slot.number;
+        }
+        assert(o->n_packs == 1 ||
+               (taken == 0 && store_stretch_end(s, o->at + o->n_packs - 1) == o->at + o->n_packs));
+
+        w->grouping.n_groups = 1;
+        /* Where new lost ranges will be is not known yet. */
+        if (o->hints && !o->may_lose)
+                r = plan_groups(w, taken, stretch_bytes);
+        if (r >= 0)
+                plan_slots(w, taken);
+        for (unsigned i = 0; r >= 0 && i < w->grouping.n_groups; i++)
+                r = pack_writer_new(io, o->dir, s->shard, NULL, 0, w->writers + i);
+        return r;
 }
 
 int store_rewrite_new(struct io *io,
                       const struct store_rewrite_order *order,
                       struct store_rewrite **ret) {
         _cleanup_(store_rewrite_freep) struct store_rewrite *w = new0(struct store_rewrite, 1);
+        struct pack *const *packs = order->store->packs + order->at;
         int r;
 
         assert(order->n_packs > 0 && order->n_packs <= STORE_REWRITE_PACKS_MAX);
-        assert(order->after_index < order->packs[order->n_packs - 1]->info.last_index);
+        assert(order->after_index < packs[order->n_packs - 1]->info.last_index);
 
         if (!w)
                 return -ENOMEM;
 
         w->order = *order;
+        w->has_slots = order->hints;
         for (size_t i = 0; i < order->n_packs; i++) {
-                assert(order->packs[i]->health != PACK_UNREADABLE);
+                assert(packs[i]->health != PACK_UNREADABLE);
                 w->inputs[i] = (struct input){
-                        .pack = pack_ref(order->packs[i]),
-                        .cursor = { .io = io, .pack = order->packs[i], .ahead_bytes = AHEAD_BYTES },
-                        .gather = { .max_bytes = gather_share(order, order->packs[i]) },
+                        .pack = pack_ref(packs[i]),
+                        .cursor = { .io = io, .pack = packs[i], .ahead_bytes = AHEAD_BYTES },
+                        .gather = { .max_bytes = gather_share(order, packs[i]) },
                 };
+                w->has_slots |= packs[i]->info.slot.is_set;
         }
-        r = pack_writer_new(io, order->dir, order->shard, NULL, 0, &w->writer);
+        r = plan_outputs(w, io);
         if (r < 0)
                 return r;
 
+        w->order.store = NULL;
         *ret = TAKE_PTR(w);
         return 0;
 }
@@ -73,8 +157,11 @@ struct store_rewrite *store_rewrite_free(struct store_rewrite *w) {
                 pack_gather_reset(&w->inputs[i].gather);
                 pack_unref(w->inputs[i].pack);
         }
-        pack_writer_free(w->writer);
-        pack_unref(w->result);
+        for (size_t i = 0; i < PACK_SLOTS; i++) {
+                pack_writer_free(w->writers[i]);
+                pack_unref(w->results[i]);
+        }
+        grouping_done(&w->grouping);
         return mem_free(w);
 }
 
@@ -95,6 +182,9 @@ static bool begin_next_extent(struct store_rewrite *w) {
 
         w->current->next_extent++;
         pack_cursor_begin(&w->current->cursor, next);
+        w->writer = w->writers[w->order.n_packs == 1 && next->n_lost > 0
+                                       ? w->lost_group
+                                       : grouping_find(&w->grouping, next->partition_id)];
         return true;
 }
 
@@ -175,11 +265,53 @@ static int advance(struct store_rewrite *w, struct input *in) {
         r = pack_cursor_next(&in->cursor, &row);
         if (r == 0)
                 w->current = NULL;
+        if (r == 0 && in->next_extent == in->pack->n_extents) {
+                pack_cursor_done(&in->cursor);
+                pack_gather_reset(&in->gather);
+        }
         return r > 0 ? copy_row(w, &row) : r;
 }
 
 static uint64_t bytes_read(const struct input *in) {
         return in->cursor.n_bytes_read + in->gather.n_counted_bytes;
+}
+
+static int sync_writers(struct store_rewrite *w) {
+        int r = 0;
+
+        for (unsigned i = 0; r >= 0 && i < w->grouping.n_groups; i++)
+                r = pack_writer_sync(w->writers[i]);
+        return r;
+}
+
+static int finish_writers(struct store_rewrite *w) {
+        const struct store_rewrite_order *o = &w->order;
+        const struct pack_info *first = &w->inputs[0].pack->info;
+        struct pack_slot slot = { .is_set = w->has_slots, .n_written = first->slot.n_written };
+
+        if (o->hints) {
+                slot.n_written = 0;
+                for (unsigned i = 0; i < w->grouping.n_groups; i++)
+                        slot.n_written += !pack_writer_is_empty(w->writers[i]);
+        }
+        for (unsigned i = 0; i < w->grouping.n_groups; i++) {
+                struct pack *p;
+                int r;
+
+                slot.number = w->slots[i];
+                pack_writer_set_slot(w->writers[i], slot);
+                r = pack_writer_finish(w->writers[i],
+                                       MAX(first->first_index, o->after_index + 1),
+                                       w->inputs[o->n_packs - 1].pack->info.last_index,
+                                       &p);
+                if (r < 0)
+                        return r;
+                if (p) {
+                        p->usage.keeps_batches = w->keeps_batches;
+                        w->results[w->n_results++] = p;
+                }
+        }
+        return 0;
 }
 
 int store_rewrite_step(struct store_rewrite *w, uint64_t *io_bytes) {
@@ -196,26 +328,28 @@ int store_rewrite_step(struct store_rewrite *w, uint64_t *io_bytes) {
 
                 *io_bytes += bytes_read(in) - n_before;
                 if (*io_bytes >= end_bytes) {
-                        r = pack_writer_sync(w->writer);
+                        r = sync_writers(w);
                         return r < 0 ? r : 1;
                 }
         }
 
-        for (size_t i = 0; i < w->order.n_packs; i++) {
-                pack_cursor_done(&w->inputs[i].cursor);
-                pack_gather_reset(&w->inputs[i].gather);
-        }
-        r = pack_writer_finish(w->writer,
-                               MAX(w->inputs[0].pack->info.first_index, w->order.after_index + 1),
-                               w->inputs[w->order.n_packs - 1].pack->info.last_index,
-                               &w->result);
-        if (r >= 0 && w->result)
-                w->result->usage.keeps_batches = w->keeps_batches;
-        return r;
+        return finish_writers(w);
 }
 
-struct pack *store_rewrite_result(const struct store_rewrite *w) {
-        return w->result;
+size_t store_rewrite_results(const struct store_rewrite *w, struct pack *const **ret) {
+        *ret = w->results;
+        return w->n_results;
+}
+
+int store_rewrite_commit(const struct store_rewrite *w, struct store *next) {
+        int r;
+
+        assert(next->packs[w->order.at] == w->inputs->pack);
+
+        r = store_replace(next, w->order.at, w->order.n_packs, NULL);
+        for (size_t i = 0; r >= 0 && i < w->n_results; i++)
+                r = store_insert(next, w->results[i]);
+        return r;
 }
 
 struct pack *store_rewrite_bad_pack(const struct store_rewrite *w, struct pack_row *ret_row) {

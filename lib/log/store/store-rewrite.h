@@ -3,18 +3,27 @@
 
 /*
  * The two ways in which packs come into being. An adoption moves closed segments of the Raft log into the
- * store without copying their batches. A rewrite copies the live batches of neighbouring packs into one.
+ * store without copying their batches. A rewrite copies the live batches of one pack, or of whole
+ * adjacent stretches, and separates their topics (log/store/grouping.h).
  *
  * Both are made and freed on the event loop, and run as a series of short steps in jobs. A step returns
  * 1 if more is left, 0 at the end, or an error, and adds the bytes that it has read to @io_bytes. Neither
  * switches the manifest or unlinks anything (log/store/store.h).
  */
 
+#include "log/store/grouping.h"
 #include "log/store/store-rules.h"
 #include "log/store/store.h"
 
 #define STORE_STEP_BYTES (UINT64_C(2) << 20)
-#define STORE_REWRITE_PACKS_MAX 16u
+/* Eight full stretches. */
+#define STORE_REWRITE_PACKS_MAX (8 * PACK_SLOTS)
+/* One task makes several rewrites while they stay below these limits together, so that a topic that is spread over many
+ * small packs does not cost a manifest for each. */
+#define STORE_SERIES_BYTES_MAX (UINT64_C(4) << 20)
+#define STORE_SERIES_REWRITES_MAX 256u
+/* From the commit of such a task: further steps follow before the manifest is switched. */
+#define STORE_TASK_GOES_ON 2
 
 /* ---- Adoption (store-adopt.c) ---- */
 
@@ -24,6 +33,7 @@ struct store_adoption;
  * more than @n_max. A segment without live messages gets no pack.
  * @next: from store_copy(); the steps update it after each segment. Borrowed, as is @rules
  * @may_lose: record corrupt batches as lost ranges instead of failing
+ * @has_slots: the cluster has FEATURE_LEVEL_STRETCHES
  * Return: 0; -ENOMEM. */
 int store_adoption_new(struct shard_log *l,
                        uint64_t to_index,
@@ -31,6 +41,7 @@ int store_adoption_new(struct shard_log *l,
                        struct store *next,
                        const struct store_rules *rules,
                        bool may_lose,
+                       bool has_slots,
                        struct store_adoption **ret);
 struct store_adoption *store_adoption_free(struct store_adoption *a);
 /* Errors: -EBADMSG; -ENOSPC, -EIO, …. After any error but -ENOMEM, @next may still be saved. */
@@ -43,10 +54,12 @@ uint64_t store_adoption_bad_index(const struct store_adoption *a);
 struct store_rewrite;
 
 struct store_rewrite_order {
-        const char *dir; /* of the new pack */
-        uint64_t shard;
-        struct pack *const *packs; /* neighbours in a store, none of them PACK_UNREADABLE; shared */
-        size_t n_packs;            /* 1 to STORE_REWRITE_PACKS_MAX */
+        const char *dir;           /* of the new pack */
+        const struct store *store; /* only borrowed by store_rewrite_new() */
+        /* One pack, or whole stretches of at most STORE_REWRITE_PACKS_MAX packs. None is PACK_UNREADABLE. */
+        size_t at, n_packs;
+        const struct grouping_hints
+                *hints; /* NULL below FEATURE_LEVEL_STRETCHES: the result is one pack */
         const struct store_rules *rules; /* borrowed; NULL: nothing is deleted */
         uint64_t after_index;            /* leave out the batches of the entries up to this one */
         bool may_lose; /* record a corrupt batch as a lost range instead of failing with -EBADMSG */
@@ -69,7 +82,9 @@ int store_rewrite_new(struct io *io,
 struct store_rewrite *store_rewrite_free(struct store_rewrite *w);
 DEFINE_CLEANUP(struct store_rewrite *, store_rewrite_free)
 int store_rewrite_step(struct store_rewrite *w, uint64_t *io_bytes);
-/* After the last step: the new pack, which is synced, or NULL if nothing was left. Borrows. */
-struct pack *store_rewrite_result(const struct store_rewrite *w);
+/* After the last step: sets @ret to the new packs, which are synced, and returns their number. Borrows. */
+size_t store_rewrite_results(const struct store_rewrite *w, struct pack *const **ret);
+/* Replaces the old packs with the new ones in the store of the order. Return: 0; errors of store_replace(). */
+int store_rewrite_commit(const struct store_rewrite *w, struct store *next);
 /* The pack in which the last corrupt batch was found, or NULL. @ret_row describes that batch. */
 struct pack *store_rewrite_bad_pack(const struct store_rewrite *w, struct pack_row *ret_row);

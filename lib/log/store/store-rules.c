@@ -15,21 +15,40 @@ void store_rules_done(struct store_rules *rules) {
         *rules = (struct store_rules){ 0 };
 }
 
+/* The mixing function of SplitMix64. The increment keeps small values from hashing to 0, which a missing rule counts as. */
+static uint64_t hash_of(uint64_t a, uint64_t b, uint64_t c) {
+        const uint64_t values[] = { a, b, c };
+        uint64_t h = 0;
+
+        for (size_t i = 0; i < ELEMENTSOF(values); i++) {
+                h += values[i] + UINT64_C(0x9e3779b97f4a7c15);
+                h = (h ^ h >> 30U) * UINT64_C(0xbf58476d1ce4e5b9);
+                h = (h ^ h >> 27U) * UINT64_C(0x94d049bb133111eb);
+                h ^= h >> 31U;
+        }
+        return h;
+}
+
 int store_rules_add_partition(struct store_rules *rules, uint64_t id, uint64_t purge_offset) {
         assert(rules->n_rules == 0 || rules->rules[rules->n_rules - 1].partition_id < id);
 
         if (!grow(rules->rules, rules->n_rules_allocated, rules->n_rules + 1))
                 return -ENOMEM;
 
-        rules->rules[rules->n_rules++] = (struct store_rule){
+        rules->rules[rules->n_rules] = (struct store_rule){
                 .partition_id = id,
                 .purge_offset = purge_offset,
+                .digest = (rules->n_rules > 0 ? rules->rules[rules->n_rules - 1].digest : 0) +
+                          hash_of(id, purge_offset, 0),
                 .first_range = rules->n_ranges,
         };
+        rules->n_rules++;
         return 0;
 }
 
 int store_rules_add_range(struct store_rules *rules, uint64_t first, uint64_t end) {
+        struct store_rule *rule;
+
         assert(rules->n_rules > 0);
 
         if (first >= end)
@@ -38,7 +57,9 @@ int store_rules_add_range(struct store_rules *rules, uint64_t first, uint64_t en
                 return -ENOMEM;
 
         rules->ranges[rules->n_ranges++] = (struct store_range){ .first = first, .end = end };
-        rules->rules[rules->n_rules - 1].n_ranges++;
+        rule = rules->rules + rules->n_rules - 1;
+        rule->n_ranges++;
+        rule->digest += hash_of(rule->partition_id, first, end);
         return 0;
 }
 
@@ -128,6 +149,35 @@ static uint64_t purge_offset(const struct store_rules *rules, uint64_t partition
         return rule ? rule->purge_offset : UINT64_MAX;
 }
 
+/* The digest of the last rule whose partition is below @id, or also at it. */
+static uint64_t digest_up_to(const struct store_rules *rules, uint64_t id, bool is_included) {
+        size_t low = 0, high = rules->n_rules;
+
+        while (low < high) {
+                const size_t middle = low + (high - low) / 2;
+                const uint64_t found = rules->rules[middle].partition_id;
+
+                if (found < id || (found == id && is_included))
+                        low = middle + 1;
+                else
+                        high = middle;
+        }
+        return low > 0 ? rules->rules[low - 1].digest : 0;
+}
+
+uint64_t store_rules_digest(const struct store_rules *rules,
+                            const struct pack *p,
+                            const struct pack_usage *usage) {
+        uint64_t sum = rules->expiry_horizon_ms >= usage->expires_ms
+                               ? (uint64_t) rules->expiry_horizon_ms
+                               : 0;
+
+        for (const struct pack_span *s = p->notes.spans; s < p->notes.spans + p->notes.n_spans; s++)
+                sum += digest_up_to(rules, s->last, /* is_included= */ true) -
+                       digest_up_to(rules, s->first, /* is_included= */ false);
+        return sum;
+}
+
 /* Every term only grows, so the sum changes whenever more of the pack is deleted or purged. */
 static uint64_t signature(const struct pack *p, const struct store_rules *rules) {
         uint64_t sum = 0;
@@ -155,9 +205,12 @@ static int count_extent(struct pack_cursor *c,
         struct pack_row row;
         int r;
 
+        usage->expires_ms = MIN(usage->expires_ms, e->min_expires_ms);
+        usage->has_lost |= e->n_lost > 0;
         if (n_dead == e->next_offset - e->first_offset ||
             (e->max_expires_ms > 0 && e->max_expires_ms <= rules->expiry_horizon_ms)) {
                 usage->must_erase |= e->first_offset < purged;
+                usage->has_deleted |= e->partition_id != 0; /* that one has no messages */
                 return 0;
         }
         if (n_dead == 0 && e->min_expires_ms > rules->expiry_horizon_ms) {
@@ -178,8 +231,10 @@ static int count_extent(struct pack_cursor *c,
                                            : row.n_bytes);
                         usage->has_sparse_batches |= is_sparse;
                         usage->live_rows++;
-                } else
+                } else {
                         usage->must_erase |= row.base_offset < purged;
+                        usage->has_deleted = true;
+                }
         return r;
 }
 
@@ -190,6 +245,10 @@ int pack_count_usage(struct pack_cursor *c,
         struct pack_usage next = {
                 .is_known = true,
                 .signature = signature(p, rules),
+                .expires_ms = INT64_MAX,
+                .is_scattered = usage->is_scattered,
+                .is_mixed = usage->is_mixed,
+                .is_padded = usage->is_padded,
                 .is_corrupt = usage->is_corrupt,
                 .keeps_batches = usage->keeps_batches,
                 .dying_usec = usage->dying_usec,

@@ -19,6 +19,7 @@ struct store_rule {
         uint64_t
                 evicted_offset; /* the ranges include the offsets below it, which are in the bucket */
         bool thins_batches;     /* see store_rules_thin() */
+        uint64_t digest;        /* a sum of hashes, over this rule and those before it */
         size_t first_range, n_ranges; /* its deleted offsets: ascending, and they do not overlap */
 };
 
@@ -54,6 +55,11 @@ bool store_rules_keep(const struct store_rules *rules, const struct pack_row *ro
  * least half of it, so that one unfinished job does not keep a large batch. */
 bool store_rules_thin(const struct store_rules *rules, const struct pack_row *row);
 
+/* Returns a number that changes if more of the pack may be deleted. It takes no time in proportion to the extents.
+ * @usage: as counted before */
+uint64_t store_rules_digest(const struct store_rules *rules,
+                            const struct pack *p,
+                            const struct pack_usage *usage);
 /* Brings @usage up to date for the cursor's pack. Reads rows only of extents that are partly deleted, and
  * only if the rules for this pack have changed. Blocks. Return: 0; errors of pack_cursor_next(). */
 int pack_count_usage(struct pack_cursor *c,

@@ -12,6 +12,8 @@
 #define MANIFEST_VERSION 1u
 /* Adds the evicted offsets. It is written only if there are any, so older releases can read all others. */
 #define MANIFEST_VERSION_EVICTED 2u
+/* Also has the notes of each pack. It is written only if a pack has a slot. */
+#define MANIFEST_VERSION_NOTES 3u
 #define MANIFEST_NEW_NAME STORE_MANIFEST_NAME ".new"
 #define MANIFEST_HEADER_BYTES 56u
 #define MANIFEST_PARTITION_BYTES 32u
@@ -85,6 +87,45 @@ uint64_t store_bytes(const struct store *s) {
         return n;
 }
 
+static bool are_siblings(const struct pack *a, const struct pack *b) {
+        return a->info.first_index == b->info.first_index &&
+               a->info.last_index == b->info.last_index;
+}
+
+size_t store_stretch_begin(const struct store *s, size_t at) {
+        while (at > 0 && are_siblings(s->packs[at - 1], s->packs[at]))
+                at--;
+        return at;
+}
+
+size_t store_stretch_end(const struct store *s, size_t at) {
+        while (at + 1 < s->n_packs && are_siblings(s->packs[at], s->packs[at + 1]))
+                at++;
+        return at + 1;
+}
+
+struct pack *store_match(const struct store *s, size_t *at, const struct pack_info *info) {
+        while (*at < s->n_packs && s->packs[*at]->info.first_index < info->first_index)
+                ++*at;
+        for (size_t i = *at; i < s->n_packs && s->packs[i]->info.first_index == info->first_index;
+             i++)
+                if (s->packs[i]->info.id == info->id)
+                        return s->packs[i];
+        return NULL;
+}
+
+bool store_sibling_has(const struct store *s, size_t at, uint64_t partition_id) {
+        for (size_t i = store_stretch_begin(s, at), end = store_stretch_end(s, at); i < end; i++)
+                if (i != at && pack_extent(s->packs[i], partition_id))
+                        return true;
+        return false;
+}
+
+bool store_may_have_lost(const struct store *s, size_t at, uint64_t partition_id) {
+        return s->packs[at]->health == PACK_UNREADABLE &&
+               pack_may_have(s->packs[at], partition_id) && !store_sibling_has(s, at, partition_id);
+}
+
 bool store_name_is_valid(const char *name) {
         uint64_t id;
 
@@ -112,16 +153,20 @@ int store_copy(const struct store *s, struct store **ret) {
         return 0;
 }
 
+static bool may_precede(const struct pack *a, const struct pack *b) {
+        return are_siblings(a, b) ? a->info.slot.is_set && a->info.slot.number < b->info.slot.number
+                                  : a->info.last_index < b->info.first_index;
+}
+
 int store_replace(struct store *s, size_t at, size_t n, struct pack *pack) {
         const size_t n_new = pack ? 1 : 0;
 
         assert(s->n_refs == 1);
         assert(at + n <= s->n_packs);
 
-        if (pack &&
-            (pack->info.last_index > s->last_index ||
-             (at > 0 && s->packs[at - 1]->info.last_index >= pack->info.first_index) ||
-             (at + n < s->n_packs && s->packs[at + n]->info.first_index <= pack->info.last_index)))
+        if (pack && (pack->info.last_index > s->last_index ||
+                     (at > 0 && !may_precede(s->packs[at - 1], pack)) ||
+                     (at + n < s->n_packs && !may_precede(pack, s->packs[at + n]))))
                 return -EINVAL; /* I1 */
         if (!grow(s->packs, s->n_packs_allocated, s->n_packs + 1))
                 return -ENOMEM;
@@ -137,6 +182,14 @@ int store_replace(struct store *s, size_t at, size_t n, struct pack *pack) {
         if (pack)
                 s->packs[at] = pack;
         return 0;
+}
+
+int store_insert(struct store *s, struct pack *pack) {
+        size_t at = s->n_packs;
+
+        while (at > 0 && may_precede(pack, s->packs[at - 1]))
+                at--;
+        return store_replace(s, at, 0, pack);
 }
 
 int store_get_partition(struct store *s, uint64_t id, struct store_partition **ret) {
@@ -183,8 +236,15 @@ bool store_has_evicted(const struct store *s) {
         return false;
 }
 
+static uint32_t manifest_version(const struct store *s) {
+        for (size_t i = 0; i < s->n_packs; i++)
+                if (s->packs[i]->info.slot.is_set)
+                        return MANIFEST_VERSION_NOTES;
+        return store_has_evicted(s) ? MANIFEST_VERSION_EVICTED : MANIFEST_VERSION;
+}
+
 int store_encode(const struct store *s, struct byte_writer *w) {
-        const uint32_t version = store_has_evicted(s) ? MANIFEST_VERSION_EVICTED : MANIFEST_VERSION;
+        const uint32_t version = manifest_version(s);
         const size_t start = w->size;
         size_t n, n_padding;
         uint8_t *p;
@@ -201,14 +261,17 @@ int store_encode(const struct store *s, struct byte_writer *w) {
         byte_writer_le64(w, (uint64_t) s->last_time_ms);
         byte_writer_le32(w, (uint32_t) s->n_packs);
         byte_writer_le32(w, (uint32_t) s->n_partitions);
-        for (size_t i = 0; i < s->n_packs; i++)
+        for (size_t i = 0; i < s->n_packs; i++) {
                 pack_info_encode(&s->packs[i]->info, w);
+                if (version >= MANIFEST_VERSION_NOTES)
+                        pack_notes_encode(&s->packs[i]->notes, w);
+        }
         for (size_t i = 0; i < s->n_partitions; i++) {
                 byte_writer_le64(w, s->partitions[i].id);
                 byte_writer_le64(w, s->partitions[i].next_offset);
                 byte_writer_le64(w, s->partitions[i].compacted_offset);
                 byte_writer_le64(w, s->partitions[i].tombstone_offset);
-                if (version == MANIFEST_VERSION_EVICTED)
+                if (version >= MANIFEST_VERSION_EVICTED)
                         byte_writer_le64(w, s->partitions[i].evicted_offset);
         }
 
@@ -228,18 +291,27 @@ static bool copy_is_intact(const uint8_t *p, size_t n) {
                le32_load(p) == crc32c(0, p + 4, n - 4);
 }
 
-static int
-decode_packs(struct io *io, const char *dir, struct byte_reader *b, uint32_t n, struct store *s) {
+static int decode_packs(struct io *io,
+                        const char *dir,
+                        struct byte_reader *b,
+                        uint32_t version,
+                        uint32_t n,
+                        struct store *s) {
         for (uint32_t i = 0; i < n; i++) {
                 _cleanup_(pack_unrefp) struct pack *pack = NULL;
+                struct pack_notes notes = {};
                 struct pack_info info;
                 int r;
 
                 r = pack_info_decode(b, &info);
+                if (r >= 0 && version >= MANIFEST_VERSION_NOTES)
+                        r = pack_notes_decode(b, &notes);
                 if (r >= 0)
                         r = pack_open(io, dir, s->shard, &info, &pack);
-                if (r >= 0)
+                if (r >= 0) {
+                        pack_set_notes(pack, &notes);
                         r = store_replace(s, s->n_packs, 0, pack);
+                }
                 if (r < 0)
                         return r == -EINVAL ? -EBADMSG : r;
         }
@@ -259,7 +331,7 @@ static int decode_partitions(struct byte_reader *b, uint32_t version, uint32_t n
                 p->next_offset = byte_reader_le64(b);
                 p->compacted_offset = byte_reader_le64(b);
                 p->tombstone_offset = byte_reader_le64(b);
-                p->evicted_offset = version == MANIFEST_VERSION_EVICTED ? byte_reader_le64(b) : 0;
+                p->evicted_offset = version >= MANIFEST_VERSION_EVICTED ? byte_reader_le64(b) : 0;
                 p->n_mixes = 0;
                 if (b->failed || p->next_offset > INT64_MAX || p->evicted_offset > p->next_offset ||
                     (i > 0 && p->id <= p[-1].id))
@@ -292,7 +364,7 @@ int store_decode(struct io *io,
                         return -EBADMSG;
         }
         version = le32_load(p + 8);
-        if (version != MANIFEST_VERSION && version != MANIFEST_VERSION_EVICTED)
+        if (version < MANIFEST_VERSION || version > MANIFEST_VERSION_NOTES)
                 return -EPROTONOSUPPORT;
 
         byte_reader_init(&b, p + 24, half - 24);
@@ -304,7 +376,7 @@ int store_decode(struct io *io,
         if (le64_load(p + 16) != shard || s->sequence == 0 || s->sequence > INT64_MAX)
                 return -EBADMSG;
 
-        r = decode_packs(io, dir, &b, n_packs, s);
+        r = decode_packs(io, dir, &b, version, n_packs, s);
         if (r >= 0)
                 r = decode_partitions(&b, version, n_partitions, s);
         if (r < 0)

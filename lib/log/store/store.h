@@ -6,6 +6,9 @@
  * and the file "manifest" in the shard's directory, which names them. Each replica has its own store, and
  * a shard has none until something is deleted in it at feature level 6. drmq-log(5) specifies the format.
  *
+ * A stretch is one range of entries, in up to PACK_SLOTS packs that are called siblings. Its topics are divided among
+ * them (log/store/grouping.h), so that a deletion rewrites only the pack that it concerns.
+ *
  * A struct store is one version of the manifest and never changes once it is shared, so jobs read it
  * without locks. To change the store:
  *
@@ -17,8 +20,9 @@
  *
  * In the daemon, only the cleaner does this (drmqd/core/shard/cleaner/cleaner.h); others hand it a task.
  *
- *  I1  Packs are sorted by their ranges of entry indices, which do not overlap and end at or below
- *      last_index. So the offsets of each partition ascend from pack to pack.
+ *  I1  Stretches are sorted by their ranges of entry indices, which do not overlap and end at or below
+ *      last_index. Siblings are sorted by slot, and a partition is in at most one of them. So the offsets of
+ *      each partition ascend from pack to pack.
  *  I2  The store is responsible for the offsets of a partition below store_partition.next_offset, and the
  *      Raft log for the rest. Such an offset is in a row of a pack, or it was removed on purpose. A pack
  *      that cannot be read makes every offset that it may have held corrupt, never removed.
@@ -36,8 +40,8 @@
  *
  * Catch-up. The sender holds a reference in the same way and sends packs as they are, under their ids. The
  * receiver keeps its own packs for the entries up to some N, and gets only the packs that end after N.
- * Replicas cut their files at different entries, so it rewrites the first of those (I1). It takes the
- * lower compacted_offset of the two. See incoming_build_store() in log/install.h.
+ * Replicas cut their files at different entries, so it rewrites the first stretch of those (I1). It takes
+ * the lower compacted_offset of the two. See incoming_build_store() in log/install.h.
  */
 
 #include "log/store/pack.h"
@@ -99,6 +103,16 @@ uint64_t store_evicted_offset(const struct store *s, uint64_t partition_id);
 bool store_has_evicted(const struct store *s);
 /* The size of all packs. */
 uint64_t store_bytes(const struct store *s);
+/* The position of the first pack of the stretch that has position @at, and the position after its last one. */
+size_t store_stretch_begin(const struct store *s, size_t at);
+size_t store_stretch_end(const struct store *s, size_t at);
+/* Returns the pack of @s that has the id and the first entry of @info, or NULL. Call it in the order of
+ * another store, with the same @at, which begins as 0. */
+struct pack *store_match(const struct store *s, size_t *at, const struct pack_info *info);
+/* Whether a readable sibling of the pack at position @at has the partition. */
+bool store_sibling_has(const struct store *s, size_t at, uint64_t partition_id);
+/* Whether the pack at position @at is PACK_UNREADABLE, and may have held messages of the partition. */
+bool store_may_have_lost(const struct store *s, size_t at, uint64_t partition_id);
 /* Whether @name is the manifest or a file of a pack. */
 bool store_name_is_valid(const char *name);
 
@@ -109,6 +123,8 @@ int store_copy(const struct store *s, struct store **ret);
 /* Replaces the @n packs from position @at on with @pack, which it shares; with nothing if @pack is NULL.
  * Return: 0; -EINVAL that would break I1; -ENOMEM. */
 int store_replace(struct store *s, size_t at, size_t n, struct pack *pack);
+/* Like store_replace(), but finds the position of an additional pack. */
+int store_insert(struct store *s, struct pack *pack);
 /* Adds the partition if necessary. @ret borrows until the next call. Return: 0; -ENOMEM. */
 int store_get_partition(struct store *s, uint64_t id, struct store_partition **ret);
 /* Whether batches of a partition from two replicas may be put into one store. If not, one of them may still
@@ -187,5 +203,5 @@ int store_read_object(struct io *io,
 uint64_t store_result_next_offset(const struct store_result *result);
 void store_result_done(struct store_result *result);
 /* Returns the position of the first pack that may hold an offset of the partition from @offset on, or
- * n_packs. That pack has an extent of the partition, or is PACK_UNREADABLE. */
+ * n_packs. That pack has an extent of the partition, or may have lost one. */
 size_t store_find(const struct store *s, uint64_t partition_id, uint64_t offset);

@@ -200,8 +200,8 @@ static int object_decode(struct byte_reader *b, struct cold_object **ret) {
         struct pack_info info;
 
         name_decode(b, &name);
-        if (pack_info_decode(b, &info) < 0 || info.has_segment || info.id != name.id ||
-            info.n_extents > byte_reader_left(b) / EXTENT_BYTES_MIN)
+        if (pack_info_decode(b, &info) < 0 || info.has_segment || info.slot.is_set ||
+            info.id != name.id || info.n_extents > byte_reader_left(b) / EXTENT_BYTES_MIN)
                 return -EBADMSG;
         o = object_new(&name, &info);
         if (!o)

@@ -4,9 +4,20 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "drmqd/core/node/route.h"
 #include "tests/sim/checkers/check-offline.h"
 
 #define SHARD_DIR SIM_SERVER_DATA_DIR "/shard-1"
+
+static bool has_sibling(const struct sim_server *s, const char *path) {
+        const struct shard *shard = s->broker ? broker_find_shard(s->broker, 1) : NULL;
+        const struct store *store = shard ? shard_log_store(shard->log) : NULL;
+
+        for (size_t i = 0; store && i < store->n_packs; i++)
+                if (streq(store->packs[i]->path, path))
+                        return store_stretch_end(store, i) - store_stretch_begin(store, i) > 1;
+        return false;
+}
 
 char *sim_rot_flip(struct sim_server *s, struct random *random, const char *part) {
         char **names, *name = NULL, *path = NULL;
@@ -27,6 +38,8 @@ char *sim_rot_flip(struct sim_server *s, struct random *random, const char *part
         if (path && sim_disk_peek_size(s->disk, path, &size) >= 0 && size > 0) {
                 pos = random_below(random, size);
                 sim_offline_note_flip(s->verdict, path);
+                sim_world_trace(s->world)->counts[SIM_COUNT_FLIPPED_SIBLINGS] +=
+                        has_sibling(s, path);
                 if (sim_disk_flip_bit(s->disk, path, pos, (unsigned) random_below(random, 8)) >= 0)
                         return path;
         }

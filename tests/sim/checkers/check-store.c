@@ -95,11 +95,29 @@ static uint64_t find_missing(const struct shard *s, const struct partition *p) {
         return UINT64_MAX;
 }
 
+/* I1 of log/store/store.h */
+static bool siblings_are_disjoint(const struct store *s) {
+        for (size_t i = 0; i < s->n_packs; i++)
+                for (size_t k = 0; k < s->packs[i]->n_extents; k++)
+                        if (store_sibling_has(s, i, s->packs[i]->extents[k].partition_id))
+                                return false;
+        return true;
+}
+
 bool sim_store_judge(const struct broker *b, struct sim_verdict *verdict) {
         for (size_t i = 0; i < b->n_shards; i++) {
                 const struct shard *s = b->shards[i];
                 const struct store *store = shard_log_store(s->log);
 
+                if (!siblings_are_disjoint(store)) {
+                        if (verdict)
+                                sim_violation(verdict,
+                                              "store",
+                                              "two siblings on node %" PRIu64
+                                              " have the same partition",
+                                              s->node_id);
+                        return false;
+                }
                 for (size_t k = 0; k < store->n_partitions; k++) {
                         const struct partition *p =
                                 state_partition(s->state, store->partitions[k].id);

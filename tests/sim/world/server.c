@@ -264,6 +264,9 @@ static void count_background_work(const struct broker *b, struct sim_trace *t) {
                 t->counts[SIM_COUNT_CLEANER_WRITTEN_BYTES] += cleaner.written_bytes;
                 t->counts[SIM_COUNT_CLEANER_FREED_BYTES] += cleaner.freed_bytes;
                 t->counts[SIM_COUNT_SORTED_BYTES] += cleaner.sorted_bytes;
+                for (size_t k = 0; k < log.n_packs; k++)
+                        t->counts[SIM_COUNT_SIBLINGS] +=
+                                store_stretch_begin(shard_log_store(b->shards[i]->log), k) < k;
                 t->counts[SIM_COUNT_SUPERSEDED] += compactor.sums.n_superseded;
                 t->counts[SIM_COUNT_TOMBSTONES_DROPPED] += compactor.sums.n_tombstones;
         }

@@ -99,6 +99,8 @@ enum sim_count {
         SIM_COUNT_LATE_PUTS,
         /* In sorting. */
         SIM_COUNT_SORTED_BYTES,
+        SIM_COUNT_SIBLINGS,
+        SIM_COUNT_FLIPPED_SIBLINGS,
         _SIM_COUNT_MAX,
 };
 

@@ -153,6 +153,27 @@ serves_store() { # NODE
         serves_store restored
 }
 
+@test "a store with siblings, packs of both versions and a manifest of version 3 is read" {
+        local data
+        data=$(drmqd_dir stretches)/data
+        has_all() { for topic in stream table jobs; do drmq-recv "$topic" -e "$@"; done | cmp - <(zcat "$golden/stretches/messages.gz"); }
+
+        mkdir "$(drmqd_dir stretches)"
+        tar -C "$(drmqd_dir stretches)" -xzf "$golden/stretches/stopped.tar.gz"
+        drmqctl log verify "$data"
+        has_all --dir "$data"
+
+        start_drmqd_as stretches
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/stretches/socket
+        has_all
+        has_notes() { drmqctl clean status --json | jq -e '.packs == 4 and .old_pack_bytes > 0 and .deleted_age_usec > 0'; }
+        wait_until has_notes
+        drmqctl clean --wait
+        has_all
+        run ! grep -l finished "$data"/shard-1/*.pack
+        stop_drmqd stretches
+}
+
 @test "a checkpoint with a rack and a shard class is read" {
         mkdir "$(drmqd_dir placed)"
         tar -C "$(drmqd_dir placed)" -xzf "$golden/placement/stopped.tar.gz"

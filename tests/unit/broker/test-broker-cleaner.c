@@ -540,7 +540,8 @@ TEST(which_packs_are_rewritten) {
 
                 for (size_t k = 0; k < s.n_packs; k++) {
                         packs[k] = (struct pack){
-                                .info = { .first_index = 1,
+                                .info = { .first_index = 1 + k,
+                                          .last_index = 1 + k,
                                           .data_bytes = 1000000,
                                           .n_rows = 10,
                                           .last_time_ms = 100000 },
@@ -556,7 +557,7 @@ TEST(which_packs_are_rewritten) {
                            &(struct clean_situation){
                                    .segment_bytes = 1000000,
                                    .now_usec = cases[i].waited_sec * USEC_PER_SEC,
-                                   .settle_usec = 10 * USEC_PER_SEC,
+                                   .within_usec = 20 * USEC_PER_SEC,
                                    .is_short = cases[i].is_short,
                            },
                            &plan);

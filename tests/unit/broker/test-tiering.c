@@ -244,6 +244,41 @@ TEST(a_flush_moves_tiered_topics_into_shared_objects) {
         end(&n);
 }
 
+TEST(deleting_a_tiny_topic_uploads_nothing_of_the_stream_again) {
+        for (unsigned is_old = 0; is_old < 2; is_old++) {
+                uint64_t stream, tiny[2], before;
+                struct node n;
+
+                prepare(&n);
+                n.f.config.feature_level = FEATURE_LEVEL_STRETCHES - is_old;
+                n.f.config.tiering.object_bytes = 1 << 20;
+                start(&n);
+                tiny[0] = tiered(&n, "first", 1, HOUR_MS);
+                stream = tiered(&n, "stream", 2, HOUR_MS);
+                tiny[1] = tiered(&n, "second", 1, HOUR_MS);
+                produce(&n, tiny[0], 'A', 1);
+                produce(&n, stream, 'S', 150);
+                produce(&n, tiny[1], 'B', 1);
+                flush(&n);
+                n.f.config.feature_level = 0;
+                cut_power(&n);
+                flush(&n);
+                ASSERT_EQ(status_of(&n).uploaded_bytes, 0);
+
+                /* An object of an earlier level is separated when it has to be rewritten anyway. */
+                ASSERT_EQ(broker_client_delete(&n.c, "first"), DRMQ_ERROR_NONE);
+                run(&n, 20);
+                before = status_of(&n).uploaded_bytes;
+                ASSERT_EQ(before > 2 * VALUE_BYTES, is_old);
+                ASSERT_EQ(broker_client_delete(&n.c, "second"), DRMQ_ERROR_NONE);
+                run(&n, 20);
+                ASSERT_EQ(status_of(&n).uploaded_bytes, before);
+                ASSERT_FALSE(bucket_has(&n, 'A') || bucket_has(&n, 'B'));
+                assert_evicted(&n, stream, 150);
+                end(&n);
+        }
+}
+
 TEST(a_staged_object_is_not_synced) {
         struct node n;
 

@@ -5,6 +5,7 @@
 #include "log/install.h"
 #include "log/segments/segment.h"
 #include "log/store/store-rewrite.h"
+#include "offline/store-walk.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"
 
@@ -15,6 +16,7 @@
 struct fixture {
         struct log_fixture f;
         struct store_rules rules;
+        const struct grouping_hints *hints;
         uint64_t next_offset; /* of every partition */
 };
 
@@ -101,8 +103,14 @@ static int adopt(struct fixture *x, bool may_lose) {
         int r;
 
         ASSERT_OK(store_copy(shard_log_store(x->f.log), &next));
-        ASSERT_OK(store_adoption_new(
-                x->f.log, shard_log_last_index(x->f.log), 64, next, &x->rules, may_lose, &a));
+        ASSERT_OK(store_adoption_new(x->f.log,
+                                     shard_log_last_index(x->f.log),
+                                     64,
+                                     next,
+                                     &x->rules,
+                                     may_lose,
+                                     x->hints,
+                                     &a));
         do
                 r = store_adoption_step(a, &n_bytes);
         while (r > 0);
@@ -122,8 +130,9 @@ static int rewrite(struct fixture *x, size_t at, size_t n, bool may_lose) {
         ASSERT_OK(store_rewrite_new(x->f.io,
                                     &(struct store_rewrite_order){
                                             .dir = LOG_FIXTURE_DIR,
-                                            .shard = LOG_FIXTURE_SHARD,
-                                            .packs = next->packs + at,
+                                            .store = next,
+                                            .at = at,
+                                            .hints = x->hints,
                                             .n_packs = n,
                                             .rules = &x->rules,
                                             .may_lose = may_lose,
@@ -134,7 +143,7 @@ static int rewrite(struct fixture *x, size_t at, size_t n, bool may_lose) {
                 r = store_rewrite_step(w, &n_bytes);
         while (r > 0);
         if (r == 0) {
-                ASSERT_OK(store_replace(next, at, n, store_rewrite_result(w)));
+                ASSERT_OK(store_rewrite_commit(w, next));
                 publish(x, next);
         }
         return r;
@@ -592,4 +601,222 @@ TEST(a_receiver_keeps_its_own_evicted_offsets) {
         ASSERT_STREQ(survey(&receiver, 2), "ccmmmm");
         teardown(&sender);
         teardown(&receiver);
+}
+
+/* ---- Stretches with siblings ---- */
+
+/* Each partition is a topic of another kind, unless they are all @userdata. */
+static void describe(void *userdata, struct grouping_item *item) {
+        item->topic = item->partition_id;
+        item->kind = userdata ? *(enum grouping_kind *) userdata
+                              : (enum grouping_kind)(item->partition_id - 1);
+}
+
+static const struct grouping_hints separating = { 1U << 20U, describe, NULL };
+
+static struct store *store_of(struct fixture *x) {
+        return shard_log_store(x->f.log);
+}
+
+/* Each segment becomes a stretch with a pack for each partition. */
+static void
+setup_siblings(struct fixture *x, uint64_t seed, unsigned n_segments, unsigned n_entries) {
+        setup_seed(x, seed, n_segments, n_entries);
+        x->hints = &separating;
+        ASSERT_OK(adopt(x, false));
+        for (unsigned i = 0; i < n_segments; i++)
+                ASSERT_OK(rewrite(x, N_PARTITIONS * i, 1, false));
+        ASSERT_EQ(store_of(x)->n_packs, N_PARTITIONS * n_segments);
+}
+
+/* The walk must return every batch once, in the order of the log. */
+static void check_walk(struct fixture *x) {
+        _cleanup_(store_walk_freep) struct store_walk *w = NULL;
+        struct store_item item;
+        uint64_t n = 0;
+
+        ASSERT_OK(store_walk_new(x->f.io,
+                                 &(struct store_walk_config){ .dir = LOG_FIXTURE_DIR,
+                                                              .shard = LOG_FIXTURE_SHARD,
+                                                              .to_index = UINT64_MAX,
+                                                              .is_rescuing = true },
+                                 &w));
+        for (; ASSERT_OK(store_walk_next(w, &item)) > 0; n++) {
+                ASSERT_NOT_NULL(item.batch);
+                ASSERT_EQ(item.row.partition_id, 1 + n % N_PARTITIONS);
+                ASSERT_EQ(item.row.base_offset, n / N_PARTITIONS * RECORDS);
+        }
+        ASSERT_EQ(n, x->next_offset / RECORDS * N_PARTITIONS);
+}
+
+TEST(a_sibling_is_rewritten_alone_and_whole_stretches_are_merged) {
+        uint64_t other_id;
+        struct fixture x;
+
+        setup_siblings(&x, 1, 3, 2);
+        ASSERT_EQ(manifest_version(&x), 3);
+        check_walk(&x);
+
+        other_id = store_of(&x)->packs[3]->info.id;
+        set_rules(&x, 4, 6);
+        ASSERT_OK(rewrite(&x, 4, 1, false));
+        ASSERT_EQ(store_of(&x)->packs[3]->info.id, other_id);
+        ASSERT_STREQ(survey(&x, 1), "mmmmmmmmmmmm");
+        ASSERT_STREQ(survey(&x, 2), "mmmm--mmmmmm");
+
+        ASSERT_OK(rewrite(&x, 0, 6, false));
+        reopen(&x);
+        ASSERT_EQ(store_of(&x)->n_packs, 6);
+        for (uint64_t id = 1; id <= N_PARTITIONS; id++)
+                ASSERT_STREQ(survey(&x, id), "mmmm--mmmmmm");
+        teardown(&x);
+}
+
+TEST(without_hints_the_formats_stay_those_of_earlier_releases) {
+        struct fixture x;
+
+        setup(&x, 2, 2);
+        ASSERT_OK(adopt(&x, false));
+        ASSERT_OK(rewrite(&x, 0, 1, false));
+        ASSERT_EQ(manifest_version(&x), 1);
+        ASSERT_EQ(store_of(&x)->n_packs, 2);
+        ASSERT_FALSE(store_of(&x)->packs[0]->info.slot.is_set);
+        teardown(&x);
+}
+
+TEST(a_missing_sibling_makes_only_its_own_partitions_corrupt) {
+        struct fixture x;
+
+        /* Partition 1 has no pack in the second stretch, so only the manifest shows that the missing one was not its. */
+        setup_siblings(&x, 1, 3, 2);
+        set_rules(&x, 4, 8);
+        ASSERT_OK(rewrite(&x, 3, 1, false));
+        ASSERT_OK(io_unlink(x.f.io, store_of(&x)->packs[3]->path));
+        reopen(&x);
+        ASSERT_STREQ(survey(&x, 1), "mmmm----mmmm");
+        ASSERT_STREQ(survey(&x, 2), "mmmm!!!!mmmm");
+        ASSERT_STREQ(survey(&x, 3), "mmmmmmmmmmmm");
+        teardown(&x);
+}
+
+TEST(a_receiver_cuts_every_sibling_even_a_missing_one) {
+        for (unsigned is_missing = 0; is_missing < 2; is_missing++) {
+                _cleanup_(store_unrefp) struct store *built = NULL;
+                struct fixture sender, receiver;
+
+                setup_siblings(&receiver, 1, 1, 3);
+                setup_siblings(&sender, 2, 1, 6);
+                ASSERT_OK(io_mkdir(receiver.f.io, LOG_FIXTURE_DIR "/incoming"));
+                for (size_t i = is_missing; i < N_PARTITIONS; i++) {
+                        const char *path = store_of(&sender)->packs[i]->path;
+
+                        send_file(&sender, &receiver, path, strrchr(path, '/') + 1);
+                }
+                ASSERT_OK(incoming_build_store(receiver.f.io,
+                                               LOG_FIXTURE_DIR,
+                                               store_of(&receiver),
+                                               install_keep_index(store_of(&receiver)),
+                                               send_file(&sender,
+                                                         &receiver,
+                                                         LOG_FIXTURE_DIR "/manifest",
+                                                         SENT_MANIFEST_NAME)));
+                ASSERT_OK(store_open(
+                        receiver.f.io, LOG_FIXTURE_DIR "/incoming", LOG_FIXTURE_SHARD, &built));
+                ASSERT_EQ(built->n_packs, 2 * N_PARTITIONS);
+                ASSERT_EQ(built->packs[5]->info.n_rows, 3);
+
+                shard_log_set_store(receiver.f.log, built);
+                receiver.next_offset = sender.next_offset;
+                ASSERT_STREQ(survey(&receiver, 1), is_missing ? "mmmmmm!!!!!!" : "mmmmmmmmmmmm");
+                ASSERT_STREQ(survey(&receiver, 2), "mmmmmmmmmmmm");
+                ASSERT_STREQ(survey(&receiver, 3), "mmmmmmmmmmmm");
+                teardown(&sender);
+                teardown(&receiver);
+        }
+}
+
+/* A rewrite first writes its results and then unlinks its inputs. It may have stopped after any of these steps. */
+TEST(a_rescue_finds_every_batch_once_whatever_a_rewrite_has_left) {
+        for (unsigned merges = 0; merges < 2; merges++)
+                for (size_t n_steps = 0; n_steps <= N_PARTITIONS + (merges ? 2 * N_PARTITIONS : 1);
+                     n_steps++) {
+                        _cleanup_(store_rewrite_freep) struct store_rewrite *w = NULL;
+                        struct pack *const *results;
+                        uint64_t n_bytes = 0;
+                        struct fixture x;
+
+                        if (merges)
+                                setup_siblings(&x, 1, 2, 2);
+                        else {
+                                setup(&x, 1, 2);
+                                ASSERT_OK(adopt(&x, false));
+                        }
+                        ASSERT_OK(store_rewrite_new(
+                                x.f.io,
+                                &(struct store_rewrite_order){ .dir = LOG_FIXTURE_DIR,
+                                                               .store = store_of(&x),
+                                                               .n_packs = store_of(&x)->n_packs,
+                                                               .hints = &separating },
+                                &w));
+                        ASSERT_EQ(store_rewrite_step(w, &n_bytes), 0);
+                        ASSERT_EQ(store_rewrite_results(w, &results), N_PARTITIONS);
+
+                        for (size_t i = n_steps; i < N_PARTITIONS; i++)
+                                ASSERT_OK(io_unlink(x.f.io, results[i]->path));
+                        for (size_t i = N_PARTITIONS; i < n_steps; i++)
+                                ASSERT_OK(io_unlink(
+                                        x.f.io, store_of(&x)->packs[i - N_PARTITIONS]->data_path));
+                        ASSERT_OK(io_unlink(x.f.io, LOG_FIXTURE_DIR "/manifest"));
+                        check_walk(&x);
+                        w = store_rewrite_free(w);
+                        teardown(&x);
+                }
+}
+
+TEST(a_pack_is_divided_when_one_of_its_topics_changes_its_kind) {
+        enum grouping_kind kind = GROUPING_STREAM;
+        const struct grouping_hints alike = { 1U << 20U, describe, &kind };
+        struct fixture x;
+
+        setup(&x, 1, 2);
+        x.hints = &alike;
+        ASSERT_OK(adopt(&x, false));
+        ASSERT_OK(rewrite(&x, 0, 1, false));
+        ASSERT_EQ(store_of(&x)->n_packs, 1);
+        x.hints = &separating;
+        ASSERT_OK(rewrite(&x, 0, 1, false));
+        ASSERT_EQ(store_of(&x)->n_packs, N_PARTITIONS);
+        check_walk(&x);
+        teardown(&x);
+}
+
+TEST(the_digest_of_a_pack_changes_with_its_own_rules_and_no_others) {
+        const struct pack_usage usage = { .expires_ms = INT64_MAX };
+        uint64_t before[N_PARTITIONS];
+        struct fixture x;
+
+        setup_siblings(&x, 1, 1, 1);
+        for (size_t i = 0; i < N_PARTITIONS; i++)
+                before[i] = store_rules_digest(&x.rules, store_of(&x)->packs[i], &usage);
+
+        /* The partition is dropped, purged, or trimmed. */
+        for (unsigned change = 0; change < 3; change++)
+                for (uint64_t changed = 1; changed <= N_PARTITIONS; changed++) {
+                        store_rules_done(&x.rules);
+                        x.rules.expiry_horizon_ms = TIME_MS;
+                        for (uint64_t id = 1; id <= N_PARTITIONS; id++) {
+                                if (id == changed && change == 0)
+                                        continue;
+                                ASSERT_OK(store_rules_add_partition(
+                                        &x.rules, id, id == changed && change == 1));
+                                ASSERT_OK(store_rules_add_range(
+                                        &x.rules, 0, id == changed && change == 2));
+                        }
+                        for (size_t i = 0; i < N_PARTITIONS; i++)
+                                ASSERT_EQ(store_rules_digest(&x.rules,
+                                                             store_of(&x)->packs[i],
+                                                             &usage) != before[i],
+                                          i + 1 == changed);
+                }
+        teardown(&x);
 }

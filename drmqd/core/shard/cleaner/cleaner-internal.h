@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Shared by cleaner.c, which runs tasks, and cleaner-work.c, which has the cleaner's own tasks and decides
- * when they are due. The invariants are those of cleaner.h. */
+/* Shared by cleaner.c, which runs tasks, and the files that have the cleaner's own tasks. The invariants are those of
+ * cleaner.h. */
 
 #include "drmqd/core/shard/cleaner/cleaner-plan.h"
 #include "drmqd/core/shard/cleaner/cleaner.h"
@@ -11,6 +11,8 @@
 /* How often the cleaner looks again while it waits for something that sends no event. */
 #define CLEANER_POLL_USEC USEC_PER_SEC
 #define CLEANER_POLL_FAST_USEC (20 * USEC_PER_MSEC)
+/* Sorting is not worthwhile for less than this fraction of a segment. */
+#define SORT_SEGMENT_FRACTION 64u
 
 enum cleaner_phase {
         CLEANER_IDLE,
@@ -25,6 +27,7 @@ struct cleaner {
         struct list link; /* in config.cleaners */
         struct cleaner_config config;
         uint64_t segment_bytes;
+        struct grouping_hints hints;
         struct cleaner_status status;
         struct compactor *compactor;
         bool has_key_map; /* if the configuration shares none */
@@ -69,7 +72,10 @@ struct cleaner {
         uint64_t urgent_index; /* the entries up to here are not kept for a lagging member */
         uint64_t lone_index;   /* the single checkpoint that a follower may rely on (I4) */
         usec_t erase_usec;     /* since when purged messages have been on disk; 0: there are none */
-        uint64_t request_index;                      /* cleaner_request(); 0: none */
+        int64_t log_dead_ms; /* since when the Raft log has held deleted messages; 0: it holds none */
+        uint64_t log_dead_index; /* they are in the entries up to here */
+        uint64_t request_index;  /* cleaner_request(); 0: none */
+        usec_t request_usec;
         uint64_t bad_index;                          /* the last adoption failed at this entry */
         usec_t adopt_usec, rewrite_usec, flush_usec; /* not before, after a failure */
         struct shard_read barrier; /* a request first waits for earlier deletions */
@@ -88,6 +94,8 @@ struct cleaner {
         struct clean_plan plan;
         struct store_rewrite *rewrite;
         bool has_checked_space;
+        unsigned n_rewrites; /* of this task, and their live bytes */
+        uint64_t rewritten_bytes;
         struct log_scan *scan;
         usec_t probed_usec;        /* deleted_usec and has_erasures when the probe began */
         uint64_t probed_bytes;     /* the size of the segments that it reads */
@@ -102,6 +110,10 @@ struct cleaner {
         uint64_t logged_bytes;    /* by all shards of the node, at logged_usec */
         usec_t logged_usec;
 };
+
+static inline struct cleaner *cleaner_of_work(struct cleaner_task *t) {
+        return CONTAINER_OF(t, struct cleaner, work);
+}
 
 /* cleaner.c */
 void cleaner_wake(struct cleaner *c, usec_t usec);
@@ -120,6 +132,23 @@ bool cleaner_awaits_drop(const struct cleaner *c);
 /* I8. Return: 0 the planned rewrite may start; -EAGAIN old packs are about to go; -EMLINK a backup holds its files. */
 int cleaner_check_space(const struct cleaner *c);
 
+/* Whether a task that has made small rewrites may add one of @n_bytes before the old packs are freed. */
+bool cleaner_has_ample_space(const struct cleaner *c, uint64_t n_bytes);
+
+/* cleaner-grouping.c */
+void cleaner_describe(void *userdata, struct grouping_item *item);
+/* For pack.usage.is_mixed. */
+bool cleaner_finds_mixed(const struct cleaner *c, const struct pack *p);
+/* An estimate of the same for the Raft log, from the totals of the partitions. */
+bool cleaner_finds_mixed_log(const struct cleaner *c);
+
+/* cleaner-survey.c and cleaner-rewrite.c. These return true if they have started a task. */
+bool cleaner_try_survey(struct cleaner *c);
+bool cleaner_try_rewrite(struct cleaner *c);
+bool cleaner_try_sort(struct cleaner *c);
+/* Sets c->plan for a version of the store. */
+void cleaner_make_plan(struct cleaner *c, const struct store *store);
+
 /* cleaner-sort.c */
 /* For pack.usage.is_scattered. It may run in a job. */
 bool sort_finds_scattered(const struct cleaner *c, const struct pack *p);
@@ -134,6 +163,15 @@ bool sort_must_stop(const struct cleaner *c);
 usec_t sort_pause_usec(struct cleaner *c);
 
 /* cleaner-work.c */
+/* Never 0. */
+usec_t cleaner_now(const struct cleaner *c);
+/* Returns whether @usec has come, and sets the timer if not. */
+bool cleaner_has_come(struct cleaner *c, usec_t usec);
+void cleaner_poll_soon(struct cleaner *c);
+/* A failure ends a request, which then reports it. Returns when to try again. */
+usec_t cleaner_note_result(struct cleaner *c, int error);
+/* Starts one of the cleaner's own tasks, and returns true. */
+bool cleaner_start_own(struct cleaner *c, const struct cleaner_task *t);
 /* The size of the closed segments that end at or before @to_index and are not in the store yet. */
 uint64_t cleaner_unadopted_bytes(const struct cleaner *c, uint64_t to_index);
 /* I10. Whether the memory is free, and no compaction waits for it. */

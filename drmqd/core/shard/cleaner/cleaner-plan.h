@@ -9,7 +9,10 @@
  *    Retention by time would have deleted all of it by then, so uniform retention rewrites nothing. It does
  *    not wait if such packs waste several segments together, or if space is short.
  *  - So is a former segment of which a third is padding, as in a quiet log, even if nothing in it is deleted.
- *  - A run of small packs is merged, so that the number of files follows the live bytes.
+ *  - Any other pack with a slot is rewritten once it has held deleted messages for most of a day, or for most of a week
+ *    if that frees little. Both times are multiples of log.clean_within.
+ *  - A run of small stretches is merged, so that the number of files follows the live bytes. Otherwise a pack with
+ *    siblings is rewritten alone.
  *  - Packs that another shard lists too go last, because rewriting them frees nothing yet.
  */
 
@@ -18,8 +21,11 @@
 struct clean_situation {
         uint64_t segment_bytes; /* the size to aim for */
         usec_t now_usec;
-        usec_t settle_usec;     /* the shortest wait for a half-dead pack */
+        int64_t now_ms;
+        usec_t within_usec;     /* log.clean_within */
         uint64_t request_index; /* drmqctl clean: packs that begin at or before it do not wait */
+        uint64_t deleted_index; /* that request covers the deletions up to this entry */
+        bool separates;         /* the cluster has FEATURE_LEVEL_STRETCHES */
         bool is_short;          /* of disk space: one pack at a time, and no merging */
         bool has_shared;        /* another shard lists some of the packs: also one at a time */
         bool is_ahead;          /* those packs wait for the other shard */
@@ -31,6 +37,10 @@ struct clean_plan {
         bool awaits_turn;    /* a pack is due, but waits because of is_ahead */
         bool is_requested;   /* something is due that request_index covers */
         bool has_purged; /* a pack in the store holds purged messages, or has not been surveyed */
+        bool has_sparse; /* a pack waits that would be due on a full disk */
+        bool has_shared; /* as in the situation */
+        int64_t dead_ms; /* the earliest of all packs; 0: none holds deleted messages */
+        uint64_t older_bytes;   /* of the packs without a slot */
         uint64_t pending_bytes; /* live in all packs that are due */
         uint64_t dead_bytes;    /* in the whole store */
         usec_t due_usec;        /* when the next waiting pack is due; USEC_INFINITY: none waits */

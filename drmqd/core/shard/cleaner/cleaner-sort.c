@@ -2,7 +2,8 @@
 /*
  * Decides which packs are rewritten only to sort them by partition, and how fast (I9 and I10 of cleaner.h). In the log
  * and in an adopted segment, the batches of all partitions are interleaved. If they are small, reading one partition
- * brings those of all others from the disk too.
+ * brings those of all others from the disk too. A segment is also sorted if it is mixed, which means that its topics
+ * should be in separate packs (log/store/grouping.h).
  */
 #include "drmqd/core/shard/cleaner/cleaner-internal.h"
 
@@ -13,9 +14,8 @@
 #define MANY_PARTITIONS 32u
 /* A partition with a larger share of the bytes costs little to read wherever it is. */
 #define SHARE_PERCENT_MAX 30u
-/* The scattered batches must make up this fraction of all batches, and the next fraction of a segment. */
+/* The scattered batches must make up this fraction of all batches. */
 #define SCATTERED_FRACTION 8u
-#define SEGMENT_FRACTION 64u
 /* Sorting leaves room for this many segments. If a backup holds the old file, it also leaves a fraction of the disk. */
 #define SPARE_SEGMENTS 4u
 #define SPARE_DISK_FRACTION 4u
@@ -35,7 +35,8 @@ static bool is_scattered(uint64_t n_bytes, uint64_t n_batches, uint64_t all_byte
 }
 
 static bool is_worth_sorting(const struct cleaner *c, uint64_t n_bytes, uint64_t all_bytes) {
-        return n_bytes >= MAX(all_bytes / SCATTERED_FRACTION, c->segment_bytes / SEGMENT_FRACTION);
+        return n_bytes >=
+               MAX(all_bytes / SCATTERED_FRACTION, c->segment_bytes / SORT_SEGMENT_FRACTION);
 }
 
 /* Whether @limit_bytes will be reached within @soon_ms, if @n_bytes have been written in the last @age_ms. */
@@ -74,7 +75,7 @@ is_short_lived(const struct cleaner *c, const struct pack_extent *e, uint64_t sh
                           soon_ms);
 }
 
-/* @shard_bytes: see is_short_lived(); if it is 0, short-lived extents count too. */
+/* @shard_bytes: see is_short_lived(); if it is 0, short-lived extents count too, and mixed ones do not. */
 static bool has_scattered(const struct cleaner *c, const struct pack *p, uint64_t shard_bytes) {
         uint64_t all_bytes = 0, n_bytes = 0;
 
@@ -86,7 +87,8 @@ static bool has_scattered(const struct cleaner *c, const struct pack *p, uint64_
         }
         for (const struct pack_extent *e = p->extents; e < p->extents + p->n_extents; e++)
                 if (e->partition_id != PARTITION_OUTCOMES &&
-                    is_scattered(e->n_bytes, e->n_rows, all_bytes) &&
+                    ((shard_bytes > 0 && p->usage.is_mixed) ||
+                     is_scattered(e->n_bytes, e->n_rows, all_bytes)) &&
                     (shard_bytes == 0 || !is_short_lived(c, e, shard_bytes)))
                         n_bytes += e->n_bytes;
         return is_worth_sorting(c, n_bytes, all_bytes);
@@ -114,6 +116,18 @@ static bool log_is_scattered(const struct cleaner *c) {
         }
         /* Scattered segments may follow any amount of bulk data. */
         return is_worth_sorting(c, n_bytes, MIN(all_bytes, SCATTERED_FRACTION * c->segment_bytes));
+}
+
+/* A long log from before this run may be that of an earlier release, whose upgrade must not start to rewrite all of it. */
+static bool log_needs_sorting(const struct cleaner *c) {
+        const struct shard *s = c->shard;
+
+        return log_is_scattered(c) ||
+               (!s->state->policies.is_enabled &&
+                cleaner_unadopted_bytes(c, UINT64_MAX) <=
+                        shard_log_bytes_since_open(s->log) +
+                                2 * (s->checkpoint_bytes + c->segment_bytes) &&
+                cleaner_finds_mixed_log(c));
 }
 
 /* ---- Space ---- */
@@ -166,7 +180,7 @@ bool cleaner_finds_scatter(const struct cleaner *c) {
 
         return c->config.sorts &&
                old_index(c) > MAX(shard_log_store(s->log)->last_index, s->state->log_start_index) &&
-               log_is_scattered(c) && !rows_displace_messages(c) &&
+               log_needs_sorting(c) && !rows_displace_messages(c) &&
                has_room(c, 2 * cleaner_row_bytes(c), /* is_held= */ false);
 }
 
@@ -185,7 +199,8 @@ void sort_shorten_log(struct cleaner *c) {
 /* ---- Choosing a pack ---- */
 
 static bool is_candidate(const struct pack *p) {
-        return p->usage.is_known && p->usage.is_scattered && !p->usage.is_corrupt;
+        return p->usage.is_known && (p->usage.is_scattered || p->usage.is_mixed) &&
+               !p->usage.is_corrupt;
 }
 
 /* Whether somebody waits for the cleaner, or purged messages do. */
@@ -301,7 +316,8 @@ struct sort_backlog cleaner_sort_backlog(const struct cleaner *c) {
         for (size_t i = 0; i < store->n_packs; i++) {
                 const struct pack *p = store->packs[i];
 
-                if (!(p->usage.is_known ? p->usage.is_scattered : sort_finds_scattered(c, p)))
+                if (!(p->usage.is_known ? p->usage.is_scattered || p->usage.is_mixed
+                                        : sort_finds_scattered(c, p) || cleaner_finds_mixed(c, p)))
                         continue;
                 if (c->config.sorts && p->sort_usec == 0)
                         b.pending_bytes += pack_disk_bytes(&p->info);

@@ -9,13 +9,6 @@
 
 /* ---- Packs that a split has linked into several shards ---- */
 
-/* Returns the pack of @s with the same id as @p, or NULL. Call it with ascending packs and the same @at. */
-static struct pack *find_link(const struct store *s, size_t *at, const struct pack *p) {
-        while (*at < s->n_packs && s->packs[*at]->info.first_index < p->info.first_index)
-                ++*at;
-        return *at < s->n_packs && s->packs[*at]->info.id == p->info.id ? s->packs[*at] : NULL;
-}
-
 static bool has_messages_of(const struct pack *p, const struct state *state) {
         for (size_t i = 0; i < p->n_extents; i++)
                 if (p->extents[i].partition_id != PARTITION_OUTCOMES &&
@@ -36,7 +29,7 @@ static bool compare_stores(struct cleaner *c, const struct cleaner *other) {
         bool is_related = false;
 
         for (size_t i = 0, at = 0; i < store->n_packs; i++) {
-                struct pack *p = find_link(own, &at, store->packs[i]);
+                struct pack *p = store_match(own, &at, &store->packs[i]->info);
 
                 if (p)
                         p->n_sharers++;
@@ -46,7 +39,7 @@ static bool compare_stores(struct cleaner *c, const struct cleaner *other) {
                 return false;
 
         for (size_t i = 0, at = 0; i < store->n_packs; i++)
-                if (!find_link(own, &at, store->packs[i]) &&
+                if (!store_match(own, &at, &store->packs[i]->info) &&
                     has_messages_of(store->packs[i], c->shard->state))
                         return true;
         return other->rewrite || is_unlinking(other);
@@ -100,6 +93,10 @@ static bool is_tight(const struct cleaner *c, uint64_t n_bytes) {
 
         return io_space(c->shard->io, c->shard->dir, &free_bytes, &total_bytes) >= 0 &&
                total_bytes > 0 && free_bytes < n_bytes + cleaner_floor_bytes(c);
+}
+
+bool cleaner_has_ample_space(const struct cleaner *c, uint64_t n_bytes) {
+        return !shard_log_is_below_reserve(c->shard->log) && !is_tight(c, n_bytes);
 }
 
 bool cleaner_awaits_drop(const struct cleaner *c) {

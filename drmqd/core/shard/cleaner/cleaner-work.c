@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The cleaner's own tasks, and when each of them is due. */
+/* Moves the Raft log to the store, and chooses the cleaner's next task. */
 #include "drmqd/core/shard/cleaner/cleaner-internal.h"
 
 #include <inttypes.h>
@@ -13,18 +13,11 @@
 #define RETRY_USEC (10 * USEC_PER_SEC)
 /* Segments per manifest. */
 #define ADOPT_SEGMENTS_MAX 16u
-/* A rewrite leaves this much of the disk for the manifest and the log. */
-#define SPARE_BYTES (UINT64_C(1) << 20)
 /* I11. Between these bounds, the logs of all shards together may take an eighth of the free space. */
 #define SHORT_LOG_BYTES_MIN (UINT64_C(512) << 10)
 #define SHORT_LOG_BYTES_MAX (UINT64_C(4) << 20)
-#define SURVEY_EXTENTS_PER_STEP 100000u
 
-static struct cleaner *cleaner_of(struct cleaner_task *t) {
-        return CONTAINER_OF(t, struct cleaner, work);
-}
-
-static usec_t now_usec(const struct cleaner *c) {
+usec_t cleaner_now(const struct cleaner *c) {
         return MAX(io_now(c->shard->io), (usec_t) 1);
 }
 
@@ -32,36 +25,35 @@ static bool is_short(const struct cleaner *c) {
         return shard_log_is_below_reserve(c->shard->log);
 }
 
-/* Returns whether @usec has come, and sets the timer if not. */
-static bool has_come(struct cleaner *c, usec_t usec) {
-        if (now_usec(c) >= usec)
+bool cleaner_has_come(struct cleaner *c, usec_t usec) {
+        if (cleaner_now(c) >= usec)
                 return true;
 
         cleaner_wake(c, usec);
         return false;
 }
 
-static void poll_soon(struct cleaner *c) {
+void cleaner_poll_soon(struct cleaner *c) {
         const bool is_awaited = c->status.is_cleaning ||
                                 (c->status.error == 0 &&
                                  (c->is_reclaiming ||
                                   c->urgent_index > shard_log_store(c->shard->log)->last_index));
 
         cleaner_wake(
-                c, usec_add(now_usec(c), is_awaited ? CLEANER_POLL_FAST_USEC : CLEANER_POLL_USEC));
+                c,
+                usec_add(cleaner_now(c), is_awaited ? CLEANER_POLL_FAST_USEC : CLEANER_POLL_USEC));
 }
 
-/* A failure ends a request, which then reports it. Returns when to try again. */
-static usec_t note_result(struct cleaner *c, int error) {
+usec_t cleaner_note_result(struct cleaner *c, int error) {
         if (error >= 0 || error == -ECANCELED)
                 return 0;
 
         cleaner_note_failure(c, error);
         c->status.is_cleaning = false;
-        return usec_add(now_usec(c), MIN(RETRY_USEC, c->config.within_usec / 8));
+        return usec_add(cleaner_now(c), MIN(RETRY_USEC, c->config.within_usec / 8));
 }
 
-static bool start(struct cleaner *c, const struct cleaner_task *t) {
+bool cleaner_start_own(struct cleaner *c, const struct cleaner_task *t) {
         c->work = *t;
         c->work.may_evict = true;
         cleaner_start(c, &c->work);
@@ -69,8 +61,9 @@ static bool start(struct cleaner *c, const struct cleaner_task *t) {
 }
 
 bool cleaner_may_hurry(struct cleaner *c, uint64_t n_bytes) {
-        if (is_short(c) || (c->erase_usec > 0 &&
-                            now_usec(c) >= usec_add(c->erase_usec, c->config.within_usec / 4 * 3)))
+        if (is_short(c) ||
+            (c->erase_usec > 0 &&
+             cleaner_now(c) >= usec_add(c->erase_usec, c->config.within_usec / 4 * 3)))
                 return true;
 
         /* Adoption must keep up with the log, however fast that grows. */
@@ -188,7 +181,7 @@ uint64_t cleaner_unadopted_bytes(const struct cleaner *c, uint64_t to_index) {
 
 static int
 adopt_begin(struct cleaner_task *t, struct store *next, const struct store_rules *rules) {
-        struct cleaner *c = cleaner_of(t);
+        struct cleaner *c = cleaner_of_work(t);
         struct shard *s = c->shard;
         const bool is_first = shard_log_store(s->log)->sequence == 0;
 
@@ -201,11 +194,12 @@ adopt_begin(struct cleaner_task *t, struct store *next, const struct store_rules
                                   next,
                                   rules,
                                   s->loss_index > 0 || (c->bad_index > 0 && !shard_has_others(s)),
+                                  cleaner_grouping(c),
                                   &c->adoption);
 }
 
 static int adopt_step(struct cleaner_task *t, uint64_t *io_bytes) {
-        struct cleaner *c = cleaner_of(t);
+        struct cleaner *c = cleaner_of_work(t);
         const int r = store_adoption_step(c->adoption, io_bytes);
 
         if (r >= 0 || r == -ENOMEM || r == -EIO)
@@ -217,7 +211,7 @@ static int adopt_step(struct cleaner_task *t, uint64_t *io_bytes) {
 }
 
 static int adopt_commit(struct cleaner_task *t, struct store *next) {
-        struct cleaner *c = cleaner_of(t);
+        struct cleaner *c = cleaner_of_work(t);
         size_t n = 0;
 
         for (size_t i = 0; i < next->n_partitions; i++)
@@ -230,7 +224,7 @@ static int adopt_commit(struct cleaner_task *t, struct store *next) {
 }
 
 static void adopt_done(struct cleaner_task *t, int error) {
-        struct cleaner *c = cleaner_of(t);
+        struct cleaner *c = cleaner_of_work(t);
         struct shard *s = c->shard;
         const uint64_t bad_index = c->adoption ? store_adoption_bad_index(c->adoption) : 0;
 
@@ -238,7 +232,7 @@ static void adopt_done(struct cleaner_task *t, int error) {
         if (error == 0)
                 error = c->adoption_error;
         c->must_sweep |= error < 0;
-        c->adopt_usec = note_result(c, error);
+        c->adopt_usec = cleaner_note_result(c, error);
         c->bad_index = error == -EBADMSG ? bad_index : 0;
 
         if (error == -EBADMSG)
@@ -259,23 +253,23 @@ static bool try_adopt(struct cleaner *c) {
 
         if (cleaner_unadopted_bytes(c, adoptable_index(c)) == 0) {
                 if (cleaner_unadopted_bytes(c, checkpointed_index(c)) > 0)
-                        poll_soon(c); /* until a member has caught up */
+                        cleaner_poll_soon(c); /* until a member has caught up */
                 return false;
         }
-        if (!has_come(c, c->adopt_usec))
+        if (!cleaner_has_come(c, c->adopt_usec))
                 return false;
         if (shard_log_store(s->log)->sequence == 0 && s->checkpoint_index < c->enabled_index) {
                 (void) shard_checkpoint(s); /* I5 */
-                c->adopt_usec = usec_add(now_usec(c), CLEANER_POLL_USEC / 4);
+                c->adopt_usec = usec_add(cleaner_now(c), CLEANER_POLL_USEC / 4);
                 cleaner_wake(c, c->adopt_usec);
                 return false;
         }
 
-        return start(c,
-                     &(struct cleaner_task){ .begin = adopt_begin,
-                                             .step = adopt_step,
-                                             .commit = adopt_commit,
-                                             .done = adopt_done });
+        return cleaner_start_own(c,
+                                 &(struct cleaner_task){ .begin = adopt_begin,
+                                                         .step = adopt_step,
+                                                         .commit = adopt_commit,
+                                                         .done = adopt_done });
 }
 
 /* Unlinks the segments that the store has taken over. Returns true if none is left. */
@@ -291,248 +285,15 @@ static bool drop_adopted(struct cleaner *c) {
                 if (s->checkpoint_index >= index)
                         (void) shard_log_drop(s->log, index); /* or the log has failed */
         }
-        poll_soon(c);
+        cleaner_poll_soon(c);
         return false;
-}
-
-/* ---- Survey ---- */
-
-static int
-survey_begin(struct cleaner_task *t, struct store *next, _unused_ const struct store_rules *rules) {
-        struct cleaner *c = cleaner_of(t);
-
-        c->n_surveyed = 0;
-        c->usages = new (struct pack_usage, next->n_packs + 1);
-        if (!c->usages)
-                return -ENOMEM;
-
-        for (size_t i = 0; i < next->n_packs; i++)
-                c->usages[i] = next->packs[i]->usage;
-        return 0;
-}
-
-static int survey_step(struct cleaner_task *t, uint64_t *io_bytes) {
-        struct cleaner *c = cleaner_of(t);
-        size_t n_extents = 0;
-
-        for (; c->n_surveyed < c->next->n_packs; c->n_surveyed++) {
-                const struct pack *p = c->next->packs[c->n_surveyed];
-                _cleanup_(pack_cursor_done) struct pack_cursor cursor = { .io = c->job.io,
-                                                                          .pack = p };
-                int r;
-
-                if (*io_bytes >= STORE_STEP_BYTES || n_extents >= SURVEY_EXTENTS_PER_STEP)
-                        return 1;
-                if (p->health == PACK_UNREADABLE)
-                        continue;
-
-                r = pack_count_usage(&cursor, &c->rules, c->usages + c->n_surveyed);
-                if (r < 0)
-                        return r;
-                c->usages[c->n_surveyed].is_scattered = sort_finds_scattered(c, p);
-                *io_bytes += cursor.n_bytes_read;
-                n_extents += p->n_extents;
-        }
-        return 0;
-}
-
-static int survey_commit(struct cleaner_task *t, struct store *next) {
-        struct cleaner *c = cleaner_of(t);
-        const size_t n_before = next->n_packs;
-
-        for (size_t i = n_before; i > 0; i--) {
-                struct pack *p = next->packs[i - 1];
-
-                p->usage = c->usages[i - 1];
-                p->usage.is_padded = pack_is_padded(p);
-                if (p->usage.dying_usec == 0 && pack_is_sparse(p))
-                        p->usage.dying_usec = now_usec(c);
-                if (p->usage.must_erase && c->erase_usec == 0)
-                        c->erase_usec = now_usec(c);
-                if (p->usage.is_known && p->usage.live_rows == 0 &&
-                    store_replace(next, i - 1, 1, NULL) < 0)
-                        return -ENOMEM;
-        }
-        return next->n_packs < n_before || c->has_evicted ||
-               shard_log_store(c->shard->log)->has_bad_copy;
-}
-
-static void survey_done(struct cleaner_task *t, int error) {
-        struct cleaner *c = cleaner_of(t);
-
-        c->usages = mem_free(c->usages);
-        if (error < 0) {
-                c->must_survey = true;
-                c->survey_usec = note_result(c, error);
-                return;
-        }
-
-        c->surveyed_index = c->rules_index;
-        retention_check(c->shard->retention); /* it counts live bytes */
-}
-
-static bool try_survey(struct cleaner *c) {
-        const struct store *store = shard_log_store(c->shard->log);
-
-        if (store->n_packs == 0 && !store->has_bad_copy) {
-                c->must_survey = false;
-                c->surveyed_index = c->shard->state->index;
-        }
-        if (!c->must_survey) {
-                c->survey_usec = usec_add(now_usec(c), CLEANER_POLL_USEC / 10);
-                return false;
-        }
-        if (!has_come(c, c->survey_usec))
-                return false;
-
-        c->must_survey = false;
-        c->survey_usec = usec_add(now_usec(c), MIN(CLEANER_POLL_USEC, c->config.within_usec / 8));
-        return start(c,
-                     &(struct cleaner_task){ .begin = survey_begin,
-                                             .step = survey_step,
-                                             .commit = survey_commit,
-                                             .done = survey_done });
-}
-
-/* ---- Rewriting ---- */
-
-bool cleaner_has_spare_memory(const struct cleaner *c) {
-        if (c->config.cleaners)
-                LIST_FOREACH(c->config.cleaners, other, struct cleaner, link)
-                        if (other->compactor_awaits_memory)
-                                return false;
-        return !*c->config.has_key_map;
-}
-
-static int
-rewrite_begin(struct cleaner_task *t, struct store *next, const struct store_rules *rules) {
-        struct cleaner *c = cleaner_of(t);
-        bool may_lose = false;
-
-        /* A pack that failed before is chosen only because it holds purged messages. */
-        for (size_t i = 0; i < c->plan.n_packs; i++)
-                may_lose = may_lose || next->packs[c->plan.at + i]->usage.is_corrupt;
-
-        c->has_checked_space = false;
-        c->has_memory = cleaner_has_spare_memory(c);
-        *c->config.has_key_map |= c->has_memory;
-        return store_rewrite_new(
-                c->shard->io,
-                &(struct store_rewrite_order){
-                        .dir = c->shard->dir,
-                        .shard = c->shard->number,
-                        .packs = next->packs + c->plan.at,
-                        .n_packs = c->plan.n_packs,
-                        .rules = rules,
-                        .may_lose = may_lose,
-                        .gather_bytes = c->has_memory ? c->config.key_map_bytes : 0,
-                },
-                &c->rewrite);
-}
-
-static int rewrite_step(struct cleaner_task *t, uint64_t *io_bytes) {
-        struct cleaner *c = cleaner_of(t);
-        uint64_t free_bytes, total_bytes;
-
-        if (!c->has_checked_space &&
-            io_space(c->job.io, c->shard->dir, &free_bytes, &total_bytes) >= 0 &&
-            free_bytes < c->plan.live_bytes + SPARE_BYTES)
-                return -ENOSPC;
-
-        c->has_checked_space = true;
-        return store_rewrite_step(c->rewrite, io_bytes);
-}
-
-static int rewrite_commit(struct cleaner_task *t, struct store *next) {
-        struct cleaner *c = cleaner_of(t);
-        const int r =
-                store_replace(next, c->plan.at, c->plan.n_packs, store_rewrite_result(c->rewrite));
-
-        return r < 0 ? r : 1;
-}
-
-static void rewrite_done(struct cleaner_task *t, int error) {
-        struct cleaner *c = cleaner_of(t);
-        struct pack_row row;
-        struct pack *bad = c->rewrite ? store_rewrite_bad_pack(c->rewrite, &row) : NULL;
-
-        if (bad) {
-                bad->usage.is_corrupt = true;
-                trace(c->shard->tracer,
-                      LOG_ERR,
-                      DRMQ_MESSAGE_CORRUPTION_FOUND,
-                      FIELDS(FIELD_SHARD(c->shard->number), FIELD_FILE(bad->data_path)),
-                      "Offsets %" PRIu64 " to %" PRIu64 " of the partition with id %" PRIu64
-                      " in shard %" PRIu64 " are corrupt",
-                      row.base_offset,
-                      row.next_offset - 1,
-                      row.partition_id,
-                      c->shard->number);
-        }
-        c->rewrite = store_rewrite_free(c->rewrite);
-        if (c->has_memory)
-                *c->config.has_key_map = false;
-        c->has_memory = false;
-        c->rewrite_usec = note_result(c, error);
-}
-
-static bool try_rewrite(struct cleaner *c) {
-        int r;
-
-        if (c->plan.n_packs == 0) {
-                cleaner_wake(c, c->plan.due_usec);
-                if (c->plan.awaits_turn)
-                        poll_soon(c);
-                return false;
-        }
-        if (!has_come(c, c->rewrite_usec))
-                return false;
-
-        r = cleaner_check_space(c);
-        if (r < 0) {
-                if (r == -EAGAIN)
-                        c->plan.awaits_turn = true;
-                else
-                        c->rewrite_usec = note_result(c, r);
-                poll_soon(c);
-                return false;
-        }
-
-        return start(c,
-                     &(struct cleaner_task){ .begin = rewrite_begin,
-                                             .step = rewrite_step,
-                                             .commit = rewrite_commit,
-                                             .done = rewrite_done });
-}
-
-/* ---- Sorting ---- */
-
-static void sort_done(struct cleaner_task *t, int error) {
-        struct cleaner *c = cleaner_of(t);
-
-        if (error < 0 && error != -ECANCELED)
-                sort_defer(c, shard_log_store(c->shard->log)->packs[c->plan.at]);
-        if (error >= 0 && store_rewrite_result(c->rewrite))
-                c->status.sorted_bytes += pack_file_bytes(&store_rewrite_result(c->rewrite)->info);
-        c->is_sorting = false;
-        /* No deletion depends on sorting, so a full disk only defers it. */
-        rewrite_done(t, error == -ENOSPC || error == -EDQUOT ? -ECANCELED : error);
-}
-
-static bool try_sort(struct cleaner *c) {
-        c->is_sorting = sort_choose(c);
-        return c->is_sorting && start(c,
-                                      &(struct cleaner_task){ .begin = rewrite_begin,
-                                                              .step = rewrite_step,
-                                                              .commit = rewrite_commit,
-                                                              .done = sort_done });
 }
 
 /* ---- Probe: are there deleted messages in the Raft log, or is it padded? ---- */
 
 static int
 probe_begin(struct cleaner_task *t, struct store *next, _unused_ const struct store_rules *rules) {
-        struct cleaner *c = cleaner_of(t);
+        struct cleaner *c = cleaner_of_work(t);
         struct shard_log *log = c->shard->log;
 
         return shard_log_scan(log,
@@ -567,7 +328,7 @@ static void probe_slice(struct cleaner *c, const struct entry_slice *slice) {
 }
 
 static int probe_step(struct cleaner_task *t, uint64_t *io_bytes) {
-        struct cleaner *c = cleaner_of(t);
+        struct cleaner *c = cleaner_of_work(t);
         const uint64_t n_before = log_scan_bytes_read(c->scan);
 
         while (!(c->probes_erasures ? c->found_purged : c->found_dead)) {
@@ -589,11 +350,11 @@ static int probe_step(struct cleaner_task *t, uint64_t *io_bytes) {
 }
 
 static void probe_done(struct cleaner_task *t, int error) {
-        struct cleaner *c = cleaner_of(t);
+        struct cleaner *c = cleaner_of_work(t);
 
         c->scan = log_scan_free(c->scan);
         if (error < 0) {
-                c->probe_usec = note_result(c, error);
+                c->probe_usec = cleaner_note_result(c, error);
                 c->deleted_usec = c->probed_usec;
                 c->has_erasures |= c->probes_erasures;
                 return;
@@ -603,6 +364,13 @@ static void probe_done(struct cleaner_task *t, int error) {
         if (c->found_dead || (c->status.is_cleaning && c->probes_erasures &&
                               is_worth_packing(c->probed_bytes, c->found_live_bytes)))
                 c->flush_index = c->rules_index;
+        if (c->found_dead) {
+                c->log_dead_index = c->rules_index;
+                c->log_dead_ms = c->log_dead_ms
+                                         ?: shard_now_ms(c->shard) -
+                                                    (int64_t) ((cleaner_now(c) - c->probed_usec) /
+                                                               USEC_PER_MSEC);
+        }
         if (c->found_purged) {
                 c->erase_index = c->rules_index;
                 if (c->erase_usec == 0)
@@ -638,10 +406,10 @@ static bool try_probe(struct cleaner *c) {
                 return false;
         if (is_short(c))
                 due_usec = 0;
-        if (!is_probe_requested(c) && !has_come(c, MAX(due_usec, c->probe_usec)))
+        if (!is_probe_requested(c) && !cleaner_has_come(c, MAX(due_usec, c->probe_usec)))
                 return false;
 
-        c->probe_usec = usec_add(now_usec(c), MIN(2 * USEC_PER_SEC, c->config.within_usec / 2));
+        c->probe_usec = usec_add(cleaner_now(c), MIN(2 * USEC_PER_SEC, c->config.within_usec / 2));
         c->probed_index = c->shard->state->index;
         c->probed_usec = c->deleted_usec;
         c->probes_erasures = c->has_erasures;
@@ -650,9 +418,10 @@ static bool try_probe(struct cleaner *c) {
         c->found_live_bytes = 0;
         c->deleted_usec = 0;
         c->has_erasures = c->found_dead = c->found_purged = false;
-        return start(c,
-                     &(struct cleaner_task){
-                             .begin = probe_begin, .step = probe_step, .done = probe_done });
+        return cleaner_start_own(c,
+                                 &(struct cleaner_task){ .begin = probe_begin,
+                                                         .step = probe_step,
+                                                         .done = probe_done });
 }
 
 /* ---- Flush ---- */
@@ -717,18 +486,19 @@ static void continue_flush(struct cleaner *c) {
                 return;
         }
 
-        poll_soon(c);
+        cleaner_poll_soon(c);
         if (s->n_checkpoint_failures != c->seen_checkpoint_failures) {
                 c->seen_checkpoint_failures = s->n_checkpoint_failures;
-                c->flush_usec = usec_add(now_usec(c), MIN(RETRY_USEC, c->config.within_usec / 8));
+                c->flush_usec =
+                        usec_add(cleaner_now(c), MIN(RETRY_USEC, c->config.within_usec / 8));
         }
-        if (now_usec(c) < c->flush_usec || c->is_proposing)
+        if (cleaner_now(c) < c->flush_usec || c->is_proposing)
                 return;
 
         /* Whatever fails here is tried again at the next poll. */
         if (end == 0) {
                 if (shard_log_roll_anyway(s->log) == -ENOSPC)
-                        c->flush_usec = note_result(c, -ENOSPC);
+                        c->flush_usec = cleaner_note_result(c, -ENOSPC);
         } else if (s->state->index >= end && has_news)
                 (void) shard_checkpoint(s);
         else if (s->state->index >= end && shard_is_writable(s))
@@ -741,7 +511,7 @@ static bool try_submitted(struct cleaner *c) {
         if (list_is_empty(&c->tasks))
                 return false;
         if (cleaner_awaits_drop(c)) {
-                poll_soon(c);
+                cleaner_poll_soon(c);
                 return false;
         }
         cleaner_start(c, list_pop(&c->tasks, struct cleaner_task, link));
@@ -756,6 +526,7 @@ static void note_progress(struct cleaner *c, bool is_dropped) {
         const bool is_unlinked = is_dropped && c->n_retired == 0;
 
         c->status.dead_bytes = c->plan.dead_bytes;
+        c->status.older_bytes = c->plan.older_bytes;
         c->status.pending_bytes = c->plan.pending_bytes + cleaner_unadopted_bytes(c, adoptable);
 
         if (c->erase_usec > 0 && is_unlinked && !c->plan.has_purged &&
@@ -773,36 +544,19 @@ static void note_progress(struct cleaner *c, bool is_dropped) {
 
         if (!c->status.is_cleaning)
                 return;
-        poll_soon(c);
+        cleaner_poll_soon(c);
         /* Under load there is always more to do, so only entries up to the request count. */
         if (!is_probe_requested(c) && c->flush_index == 0 && is_unlinked && !c->plan.is_requested &&
             !c->plan.has_purged && c->surveyed_index >= c->request_index &&
             list_is_empty(&c->tasks) && !compactor_has_request(c->compactor) &&
-            (store->last_index >= c->probed_index || cleaner_unadopted_bytes(c, adoptable) == 0))
+            (store->last_index >= c->probed_index || cleaner_unadopted_bytes(c, adoptable) == 0) &&
+            shard_log_clear_journal(s->log, c->request_usec))
                 c->status.is_cleaning = false;
-}
-
-static void make_plan(struct cleaner *c) {
-        const struct store *store = shard_log_store(c->shard->log);
-        struct clean_situation x = {
-                .segment_bytes = c->segment_bytes,
-                .now_usec = now_usec(c),
-                .settle_usec = c->config.within_usec / 2,
-                .request_index = c->status.is_cleaning ? c->probed_index : 0,
-                .is_short = is_short(c),
-        };
-
-        /* The comparison reads the stores of all shards, so it is made only if something is due. */
-        clean_plan(store, &x, &c->plan);
-        if (c->plan.n_packs == 0)
-                return;
-        cleaner_find_shared(c, &x);
-        clean_plan(store, &x, &c->plan);
 }
 
 void cleaner_choose(struct cleaner *c) {
         static bool (*const tries[])(struct cleaner * c) = {
-                try_adopt, try_survey, try_rewrite, try_probe, try_submitted,
+                try_adopt, cleaner_try_survey, cleaner_try_rewrite, try_probe, try_submitted,
         };
 
         cleaner_on_applied(c);
@@ -811,7 +565,7 @@ void cleaner_choose(struct cleaner *c) {
                 continue_flush(c);
         if (c->shard->has_failed)
                 return;
-        make_plan(c);
+        cleaner_make_plan(c, shard_log_store(c->shard->log));
         note_progress(c, drop_adopted(c));
         shard_on_log_packed(c->shard);
 
@@ -819,10 +573,10 @@ void cleaner_choose(struct cleaner *c) {
         for (size_t i = 0; i < ELEMENTSOF(tries); i++)
                 if (tries[c->turn++ % ELEMENTSOF(tries)](c))
                         return;
-        if (try_sort(c)) /* I9 */
+        if (cleaner_try_sort(c)) /* I9 */
                 return;
 
         /* Nothing tells the cleaner that the disk has filled up while it waits. */
-        if (c->deleted_usec > 0 || c->plan.due_usec != USEC_INFINITY)
-                cleaner_wake(c, usec_add(now_usec(c), RETRY_USEC));
+        if (c->deleted_usec > 0 || c->plan.has_sparse)
+                cleaner_wake(c, usec_add(cleaner_now(c), RETRY_USEC));
 }

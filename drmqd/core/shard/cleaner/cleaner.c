@@ -175,17 +175,12 @@ static void on_step_done(struct cleaner *c, int r) {
 
         if (r == 0 && c->task->commit)
                 r = c->task->commit(c->task, c->next);
-        if (r > 0)
+        if (r == STORE_TASK_GOES_ON)
+                cleaner_wake(c, c->pace_usec);
+        else if (r > 0)
                 save_when_synced(c);
         else
                 end_task(c, r);
-}
-
-/* Whether @s has @p. Call it with ascending packs and the same @at. */
-static bool store_has(const struct store *s, size_t *at, const struct pack *p) {
-        while (*at < s->n_packs && s->packs[*at]->info.first_index < p->info.first_index)
-                ++*at;
-        return *at < s->n_packs && s->packs[*at] == p;
 }
 
 static void publish(struct cleaner *c) {
@@ -194,10 +189,10 @@ static void publish(struct cleaner *c) {
         uint64_t n_before = store_bytes(old);
 
         for (size_t i = 0, at = 0; i < old->n_packs; i++)
-                if (!store_has(next, &at, old->packs[i]))
+                if (store_match(next, &at, &old->packs[i]->info) != old->packs[i])
                         c->retired[c->n_retired++] = pack_ref(old->packs[i]);
         for (size_t i = 0, at = 0; i < next->n_packs; i++)
-                if (!store_has(old, &at, next->packs[i]))
+                if (store_match(old, &at, &next->packs[i]->info) != next->packs[i])
                         c->status.written_bytes += pack_file_bytes(&next->packs[i]->info);
         for (size_t i = 0; i < shard_log_n_segments(log); i++) {
                 struct shard_log_segment g;
@@ -397,11 +392,14 @@ static void on_barrier(struct shard_read *read, int error) {
         c->status.is_cleaning = true;
         c->status.error = 0;
         c->request_index = s->state->index;
+        c->request_usec = io_now(s->io);
         if (c->deleted_usec == 0)
                 c->deleted_usec = MAX(io_now(s->io), (usec_t) 1);
         note_erasure(c);
         c->must_survey = true;
         c->survey_usec = c->adopt_usec = c->rewrite_usec = 0;
+        for (size_t i = 0; i < shard_log_store(s->log)->n_packs; i++)
+                shard_log_store(s->log)->packs[i]->retry_usec = 0;
         compactor_request(c->compactor);
         cleaner_wake(c, 0);
 }
@@ -445,7 +443,11 @@ bool cleaner_yield(struct cleaner *c) {
 }
 
 void cleaner_status(const struct cleaner *c, struct cleaner_status *ret) {
+        const int64_t dead_ms = MIN(c->plan.dead_ms ?: INT64_MAX, c->log_dead_ms ?: INT64_MAX);
+
         *ret = c->status;
+        if (dead_ms < INT64_MAX)
+                ret->deleted_age_ms = (uint64_t) MAX(shard_now_ms(c->shard) - dead_ms, INT64_C(1));
         ret->is_cleaning |= c->awaits_barrier;
         if (ret->error == 0)
                 ret->error = c->barrier_error;
@@ -480,6 +482,7 @@ int cleaner_new(struct shard *s,
                 return -ENOMEM;
         }
         c->segment_bytes = segment_bytes;
+        c->hints = (struct grouping_hints){ segment_bytes, cleaner_describe, s };
         c->timer = (struct io_timer){ .on_timer = on_timer, .userdata = c };
         c->wake_usec = USEC_INFINITY;
         c->job = (struct io_job){

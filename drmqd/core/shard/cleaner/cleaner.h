@@ -9,7 +9,8 @@
  *     adopt     move closed segments below the older checkpoint from the Raft log to the store
  *     survey    count what is live in each pack, and remove the packs in which nothing is
  *     rewrite   copy what is live in the packs that cleaner-plan.h selects
- *     sort      rewrite a former segment in which small batches of many partitions are interleaved
+ *     sort      rewrite a former segment in which small batches of many partitions are interleaved, or
+ *               whose topics should be in separate packs
  *     flush     if deleted messages have waited in the Raft log for half of log.clean_within, close the
  *               segment and take checkpoints, so that it can be adopted
  *
@@ -69,7 +70,8 @@ struct cleaner_task {
          * work and adds what it has read to @io_bytes. Return: 1 more is left; 0 done; an error ends the
          * task, and -EIO, which means a failed write or sync, also stops the node. */
         int (*step)(struct cleaner_task *t, uint64_t *io_bytes);
-        /* Changes @next after the last step. Return: 1 save and publish it; 0 discard it; an error. */
+        /* Changes @next after the last step. Return: 1 save and publish it; 0 discard it;
+         * STORE_TASK_GOES_ON; an error. */
         int (*commit)(struct cleaner_task *t, struct store *next);
         /* Called once; the task may be freed or submitted again. The cleaner removes unused files.
          * @error: -ECANCELED the shard is being freed or replaced. */
@@ -85,6 +87,9 @@ struct cleaner_status {
         int error;        /* why the last task failed; 0 if it did not */
         uint64_t dead_bytes;    /* in the store, by the last survey */
         uint64_t pending_bytes; /* that are due to be adopted or copied */
+        uint64_t older_bytes;   /* of the packs without a slot */
+        uint64_t
+                deleted_age_ms; /* of the oldest deleted messages in the files, as far as they were noticed */
         /* Since the start. */
         uint64_t read_bytes, written_bytes, freed_bytes;
         uint64_t sorted_bytes; /* the part of written_bytes that sorting has caused */
@@ -92,7 +97,7 @@ struct cleaner_status {
         uint64_t n_failures;
 };
 
-/* The size of the scattered files, without the newest part of the log. */
+/* The size of the scattered and the mixed files, without the newest part of the log. */
 struct sort_backlog {
         uint64_t pending_bytes;  /* that are due to be sorted */
         uint64_t deferred_bytes; /* that are left as they are for now */
@@ -125,6 +130,8 @@ uint64_t cleaner_row_bytes(const struct cleaner *c);
 /* An estimate of how much fuller the disk would be after adopting and rewriting everything: the rows, and the packs
  * that backups hold. */
 uint64_t cleaner_lasting_bytes(const struct cleaner *c);
+/* Returns what a grouping needs to know about the shard's partitions; NULL below FEATURE_LEVEL_STRETCHES. */
+const struct grouping_hints *cleaner_grouping(const struct cleaner *c);
 /* I8 */
 uint64_t cleaner_floor_bytes(const struct cleaner *c);
 /* On the leader: logs an entry that enables policies in the shard, and changes nothing else. */

@@ -74,6 +74,22 @@ static int tally_compare(const void *key, const void *tally) {
         return CMP(*(const uint64_t *) key, ((const struct tally *) tally)->partition->id);
 }
 
+/* It goes through the shorter of the two lists. */
+static void count_pack(const struct pack *p, struct tally *tallies, size_t n) {
+        for (size_t i = 0; i < MIN(n, p->n_extents); i++) {
+                const struct pack_extent *e = n < p->n_extents
+                                                      ? pack_extent(p, tallies[i].partition->id)
+                                                      : p->extents + i;
+                struct tally *t =
+                        e ? bsearch(&e->partition_id, tallies, n, sizeof(*t), tally_compare) : NULL;
+
+                if (t) {
+                        t->n_messages += e->n_records;
+                        t->n_bytes += e->n_bytes;
+                }
+        }
+}
+
 /* Returns the number of compacted partitions. @ret has room for all partitions that have a policy. */
 static size_t count_store(const struct shard *s, struct tally *ret) {
         const struct store *store = shard_log_store(s->log);
@@ -86,16 +102,7 @@ static size_t count_store(const struct shard *s, struct tally *ret) {
                         ret[n++] = (struct tally){ .partition = p };
         }
         for (size_t i = 0; i < store->n_packs && n > 0; i++)
-                for (size_t j = 0; j < store->packs[i]->n_extents; j++) {
-                        const struct pack_extent *e = store->packs[i]->extents + j;
-                        struct tally *t =
-                                bsearch(&e->partition_id, ret, n, sizeof(*t), tally_compare);
-
-                        if (t) {
-                                t->n_messages += e->n_records;
-                                t->n_bytes += e->n_bytes;
-                        }
-                }
+                count_pack(store->packs[i], ret, n);
         return n;
 }
 

@@ -165,6 +165,7 @@ static int begin_pass(struct compactor *k) {
                 s->io,
                 &(struct compaction_order){ .dir = s->dir,
                                             .map_bytes = config->key_map_bytes,
+                                            .hints = cleaner_grouping(k->cleaner),
                                             .floor_bytes = cleaner_floor_bytes(k->cleaner),
                                             .skips_lost = !shard_has_others(s) },
                 &pass);

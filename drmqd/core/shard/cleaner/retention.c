@@ -278,13 +278,17 @@ static int list_segments(const struct retention *r,
         *ret_n = 0;
         *ret_open_bytes = 0;
         /* Deleted messages in packs do not count, because the cleaner is about to free them. */
-        for (size_t i = 0; i < store->n_packs; i++)
-                segments[(*ret_n)++] = (struct retention_segment){
-                        .last_index = store->packs[i]->info.last_index,
-                        .n_bytes = pack_live_bytes(store->packs[i]),
-                        .live_bytes = pack_live_bytes(store->packs[i]),
-                        .last_time_ms = store->packs[i]->info.last_time_ms,
-                };
+        for (size_t i = 0; i < store->n_packs; i++) {
+                const struct pack *p = store->packs[i];
+                struct retention_segment *stretch;
+
+                if (store_stretch_begin(store, i) == i)
+                        segments[(*ret_n)++] =
+                                (struct retention_segment){ .last_index = p->info.last_index };
+                stretch = segments + *ret_n - 1;
+                stretch->live_bytes = stretch->n_bytes += pack_live_bytes(p);
+                stretch->last_time_ms = MAX(stretch->last_time_ms, p->info.last_time_ms);
+        }
         for (size_t i = 0; i < n; i++) {
                 struct shard_log_segment g;
 

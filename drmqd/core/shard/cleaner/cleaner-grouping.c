@@ -1,0 +1,66 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Tells a grouping (log/store/grouping.h) what the shard and the metadata know about a partition. */
+#include "drmqd/core/shard/cleaner/cleaner-internal.h"
+
+#include "base/companions.h"
+
+const struct grouping_hints *cleaner_grouping(const struct cleaner *c) {
+        const struct shard *s = c->shard;
+
+        return s->events->metadata && s->events->metadata(s->userdata)->cluster.feature_level >=
+                                              FEATURE_LEVEL_STRETCHES
+                       ? &c->hints
+                       : NULL;
+}
+
+/* The metadata may lag, or may have forgotten the topic. The partition then counts as a topic of its own. */
+void cleaner_describe(void *userdata, struct grouping_item *item) {
+        const struct shard *s = userdata;
+        const struct topic_partition *tp =
+                state_topic_partition(s->events->metadata(s->userdata), item->partition_id);
+        const struct partition *p = state_partition(s->state, item->partition_id);
+        const struct policy *policy = tp  ? &tp->topic->policy.policy
+                                      : p ? &p->policy.policy
+                                          : &(struct policy){};
+        const uint64_t cleanup = policy->values[POLICY_CLEANUP];
+
+        item->topic = tp ? tp->topic->partitions[0]->id : item->partition_id;
+        if (cleanup == CLEANUP_COMPACT)
+                item->kind = GROUPING_COMPACTED;
+        else if (cleanup == CLEANUP_ACKED || (tp && companion_origin(tp->topic->name)))
+                item->kind = GROUPING_QUEUE;
+        else
+                item->kind = GROUPING_STREAM;
+
+        /* A topic that has been purged is likely to be purged again, as those of Kafka Streams are. */
+        item->lifetime = p && p->policy.purge_offset > 0 ? 1 : policy->values[POLICY_LOCAL_RETENTION_MS] ?: policy->values[POLICY_RETENTION_MS];
+}
+
+/* Without memory, nothing is found. */
+bool cleaner_finds_mixed(const struct cleaner *c, const struct pack *p) {
+        _cleanup_(grouping_done) struct grouping g = {};
+
+        if (!p->info.slot.is_set || p->info.slot.n_written > 0 || !cleaner_grouping(c) ||
+            p->info.data_bytes < c->segment_bytes / SORT_SEGMENT_FRACTION)
+                return false;
+        for (const struct pack_extent *e = p->extents; e < p->extents + p->n_extents; e++)
+                if (e->partition_id != PARTITION_OUTCOMES &&
+                    grouping_add(&g, e->partition_id, e->n_bytes) < 0)
+                        return false;
+        return grouping_plan(&g, &c->hints, GROUPING_WIDE) >= 0 && g.n_groups > 1;
+}
+
+bool cleaner_finds_mixed_log(const struct cleaner *c) {
+        _cleanup_(grouping_done) struct grouping g = {};
+
+        if (!cleaner_grouping(c))
+                return false;
+        MAP_FOREACH(&c->shard->state->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+
+                if (p->id != PARTITION_OUTCOMES && p->n_bytes > 0 &&
+                    grouping_add(&g, p->id, p->n_bytes) < 0)
+                        return false;
+        }
+        return grouping_plan(&g, &c->hints, GROUPING_WIDE) >= 0 && g.n_groups > 1;
+}

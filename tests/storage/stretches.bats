@@ -1,0 +1,122 @@
+#!/usr/bin/env bats
+# SPDX-License-Identifier: Apache-2.0
+#
+# Topics in separate packs, with the real tools. tests/unit/broker/test-broker-stretches.c covers the costs and the times.
+
+load ../lib/drmq
+load ../lib/cluster
+export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
+
+small=(--set log.segment_size=1M --set log.checkpoint_size=1M --set log.scrub_interval=off)
+
+setup() {
+        cluster_setup
+        cd "$BATS_TEST_TMPDIR" || return
+}
+
+teardown() {
+        cluster_teardown
+}
+
+shard() { echo "$(cluster_data "$1")/shard-1"; }
+packs_with() { grep -lF "$2" "$(shard "$1")"/*.pack; } # NODE TEXT
+cleaner() { drmqctl clean status --json | jq -se "all($1)" >/dev/null; }
+stream() { seq -f "stream-%01000.0f" "$1" "$2"; }
+
+# Each of the three topics has messages in every stretch. The file "order" has them in the order of the log.
+fill() {
+        local i
+
+        drmqctl topics create stream
+        drmqctl topics create table --cleanup compact
+        drmqctl topics create jobs --cleanup acked --group workers
+        for i in 0 1 2 3; do
+                stream "${i}000" "${i}699" | tee -a order | drmq-send stream
+                echo "value-$i" | tee -a order | drmq-send table -k "key-$i"
+                echo "job-$i" | tee -a order | drmq-send jobs
+        done
+        drmq-send last x
+        drmqctl topics delete last --yes
+        drmqctl clean --wait
+        wait_until is_separated
+}
+
+is_separated() {
+        local node
+
+        for node in $(cluster_nodes); do
+                ! compgen -G "$(shard "$node")/*.seg" >/dev/null || return
+        done
+}
+
+holds_all() { # [OPTION]...
+        local topic
+
+        cmp <(for topic in stream table jobs; do all_of "$topic" "$@"; done | sort) <(sort order)
+}
+
+@test "finished jobs and superseded values leave the files on request, and the stream's packs stay" {
+        cluster_start 1 "${small[@]}"
+        fill
+        packs_with 1 stream- >before
+        cleaner '.deleted_age_usec == 0 and .old_pack_bytes == 0'
+
+        drmq-recv jobs -g workers -e
+        drmq-send table -k key-1 newer
+        wait_until prints_nothing all_of jobs
+        drmqctl clean --wait
+        run -1 grep -rlE 'job-[0-9]|value-1' "$(cluster_data 1)"
+        packs_with 1 stream- | cmp - before
+        [ "$(all_of table | xargs)" = 'value-0 value-2 value-3 newer' ]
+}
+
+@test "clean status ends with the age of deleted messages and the size of the older packs" {
+        cluster_start 1 "${small[@]}" --set cluster.feature_level=13
+        drmqctl topics create stream
+        drmqctl topics create jobs --cleanup acked --group workers
+        drmq-send jobs secret
+        stream 1 5000 | drmq-send stream
+        drmq-recv jobs -g workers -e
+        wait_until prints_nothing all_of jobs
+        drmqctl clean --wait
+        cleaner '.deleted_age_usec > 0 and .old_pack_bytes == .store_bytes and .store_bytes > 0'
+        drmqctl clean status | awk -F '\t' 'NF != 12 || $11 == 0 || $12 != $6 { exit 1 }'
+}
+
+@test "--dir, a backup and a salvage without the manifest have every message, in the order of the log" {
+        cluster_start 1 "${small[@]}"
+        fill
+        drmq-snapshot create --to backup.tar.zst
+        cluster_kill 1 TERM
+        unset DRMQ_BROKERS
+        drmq-recv stream table jobs --dir "$(cluster_data 1)" -e | cmp - order
+
+        drmq-snapshot restore backup.tar.zst --data-dir restored
+        drmqctl log verify restored
+        holds_all --dir restored
+
+        rm restored/shard-1/manifest
+        run drmqctl log salvage restored --to salvaged
+        holds_all --dir salvaged
+}
+
+@test "a missing pack costs only its own topic, and two missing siblings are fetched from other replicas" {
+        cluster_start 3 "${small[@]}"
+        fill
+        cluster_kill 2 TERM
+        rm "$(packs_with 2 job-2)"
+        run_timeout drmq-recv jobs --dir "$(cluster_data 2)" -e
+        [ "$status" -ne 0 ]
+        [ "$(drmq-recv table --dir "$(cluster_data 2)" -e | wc -l)" -eq 4 ]
+
+        rm "$(packs_with 2 value-2)"
+        cluster_node_start 2 "${small[@]}"
+        wait_until packs_with 2 job-2
+        wait_until packs_with 2 value-2
+        [ "$(packs_with 2 job-2)" != "$(packs_with 2 value-2)" ]
+        cluster_wait_healthy
+        cluster_kill 2 TERM
+        unset DRMQ_BROKERS
+        drmqctl log verify "$(cluster_data 2)"
+        holds_all --dir "$(cluster_data 2)"
+}
