@@ -67,12 +67,12 @@ static enum room first_room(const struct broker *b) {
         return room;
 }
 
-/* An older node reports no room within its reserve. */
+/* An older node reports no room for messages within its reserve. */
 static enum room first_room_of(const Drmq__Proto__PeerPing *ping) {
         if (!ping->is_below_reserve)
                 return ROOM_ORDINARY;
-        return ping->first_room > 0 && ping->first_room < _ROOM_MAX ? (enum room) ping->first_room
-                                                                    : _ROOM_MAX;
+        return ping->first_room > 0 ? (enum room) MIN(ping->first_room, (uint32_t) _ROOM_MAX)
+                                    : ROOM_LEASES;
 }
 
 /* How many replicas are damaged here, and not about to be whole; which, where @ret is not NULL. */

@@ -280,6 +280,10 @@ bool entry_is_transactional(const struct entry *e) {
                e->body[1] == ENTRY_TRANSACTION_OP;
 }
 
+bool entry_is_for_workers(const struct entry *e) {
+        return e->kind == ENTRY_GROUP && !entry_is_transactional(e);
+}
+
 bool entry_has_messages(const struct entry *e) {
         return e->kind == ENTRY_PRODUCE && !(first_attributes(e) & BATCH_CONTROL);
 }

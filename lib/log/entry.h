@@ -40,11 +40,15 @@ bool entry_is_transactional(const struct entry *e);
 /* Whether a nearly full disk rejects @e. Transaction markers may use the reserve. */
 bool entry_has_messages(const struct entry *e);
 
+/* Whether @e has leases, acknowledgements or other changes of a group, and nothing that must fit on a full disk. */
+bool entry_is_for_workers(const struct entry *e);
+
 /* How much of the reserve a leader may use for an entry that has messages. Followers accept entries up to half of it. */
 enum room {
         ROOM_ORDINARY, /* none */
         ROOM_OUTPUT,   /* an eighth, for the outputs of jobs that the entry finishes */
         ROOM_DRAIN,    /* three eighths, if those jobs free more space than the entry takes */
+        ROOM_LEASES, /* three quarters, for the entries of entry_is_for_workers(), which have no messages */
         _ROOM_MAX,
 };
 

@@ -214,3 +214,40 @@ work_singly() {
         drmqctl topics purge jobs --yes
         drmq-send other --timeout 60s 'there is room again'
 }
+
+# work_with_free NODES KIB: another program leaves so little of the reserve, which is 12M. One job in 50 then becomes a dead letter.
+work_with_free() {
+        local node lowest=999999
+
+        use_defaults
+        start_full "$1" 2000
+        for node in $(seq "$1"); do
+                fallocate -l "$(($(df -k --output=avail "$cluster/$node/disk" | tail -n 1) - $2))K" "$cluster/$node/disk/more"
+        done
+        drmqctl groups alter workers --breaker off
+        # Jobs that take some time are acknowledged in small groups, which take the most space.
+        start_worker "import time; time.sleep(0.001)
+    if int(job.id.split(':')[-1]) % 50 == 0: raise drmq.PermanentFailure()"
+        has_stopped() {
+                lowest=$({ df -k --output=avail "$cluster"/*/disk | tail -n +2 && echo "$lowest"; } | sort -n | sed -n 1p)
+                grep -q 'disk is.* full' worker.log || has_messages jobs 0
+        }
+        wait_within 120 has_stopped
+        echo "at least $lowest KiB were free"
+        ((lowest > 1500)) # half of the floor, because the cleaner may use it
+        never_ran_out
+        drmqctl topics purge jobs --yes
+        drmq-send other --timeout 60s 'there is room again'
+}
+
+@test "whatever is free at their start, workers leave room for a purge" {
+        for kib in 5400 3500; do
+                work_with_free 1 "$kib"
+                teardown
+                rm -r "${cluster:?}"/*
+        done
+}
+
+@test "so they do on three nodes" {
+        work_with_free 3 5400
+}

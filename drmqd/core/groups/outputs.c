@@ -85,7 +85,7 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         struct shard *s = x->shard;
 
         x->is_set = false;
-        for (enum room room = ROOM_OUTPUT; room < _ROOM_MAX; room++) {
+        for (enum room room = ROOM_OUTPUT; room <= ROOM_DRAIN; room++) {
                 if (!shard_is_writable(s) || s->is_stopping || !shard_has_room(s, room))
                         continue;
                 LIST_FOREACH(&s->state->groups.stalled, g, struct group, stalled)

@@ -364,7 +364,9 @@ static void shard_append_proposals(struct shard *s) {
                 }
                 if (tail_is_full(s))
                         return; /* until something of it is applied */
-                r = shard_append_ours(s, p, NULL);
+                r = entry_is_for_workers(&p->entry) && !shard_admits(s, ROOM_LEASES)
+                            ? -ENOSPC
+                            : shard_append_ours(s, p, NULL);
                 if (r == -EAGAIN || r == -EBUSY)
                         return; /* on_log_drained(); or what Raft wants comes first */
                 if (r == -ENOSPC && p->entry.kind == ENTRY_PRODUCE)

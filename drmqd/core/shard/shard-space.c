@@ -54,7 +54,7 @@ bool shard_lacks_room(const struct shard *s) {
 }
 
 bool shard_admits(const struct shard *s, enum room room) {
-        return !quorum_lacks(s, room) && (room == ROOM_DRAIN || !retention_is_full(s->retention));
+        return !quorum_lacks(s, room) && (room >= ROOM_DRAIN || !retention_is_full(s->retention));
 }
 
 bool shard_has_room(const struct shard *s, enum room room) {

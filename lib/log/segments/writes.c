@@ -1032,26 +1032,40 @@ void writes_done(struct shard_log *l) {
 
 /* ---- What is asked of it ---- */
 
+/* The last quarter of the reserve is for the cleaner, and for the entries that delete messages or end a transaction.
+ * The free space was measured before the last step of zeroing, so @n_steps of them are added. */
+static uint64_t floor_bytes(const struct shard_log *l, unsigned n_steps) {
+        return zero_reserve(l) / 4 + n_steps * MIN(zero_reserve(l) / 8, ZERO_STEP_BYTES_MIN);
+}
+
 bool shard_log_has_room(const struct shard_log *l, enum room room, uint64_t n) {
         static const unsigned eighths_kept[_ROOM_MAX] = { [ROOM_OUTPUT] = 7, [ROOM_DRAIN] = 5 };
 
+        /* A leader on another node learns of it late, so this is reported a step earlier than takes_floor(). */
+        if (room == ROOM_LEASES)
+                return !l->has_taken_reserve || l->free_bytes >= floor_bytes(l, 2);
         return !l->is_below_reserve ||
                (room != ROOM_ORDINARY && !l->is_short_of_space &&
                 l->free_bytes > zero_reserve(l) / 8 * eighths_kept[room] + l->pending_bytes + n);
 }
 
-/* The last quarter of the reserve is for the cleaner, and for the entries that delete messages or end a transaction.
- * The free space was measured before the last step of zeroing. */
-static bool takes_floor(const struct shard_log *l, const struct entry *e, size_t n) {
-        return l->is_below_reserve && e->kind == ENTRY_GROUP && !entry_is_transactional(e) &&
-               l->free_bytes <
-                       zero_reserve(l) / 4 + MIN(zero_reserve(l) / 8, ZERO_STEP_BYTES_MIN) &&
-               !has_zeroed_room(l, /* has_messages= */ false, n, /* is_accepted= */ false);
+/* Workers may fill the space that was zeroed before the disk became full, but not the segments that the cleaner opens
+ * below the floor. A follower takes what its leader has logged down to half of the floor, because a purge may follow. */
+static bool
+takes_floor(const struct shard_log *l, const struct entry *e, size_t n, bool is_accepted) {
+        return l->is_below_reserve && entry_is_for_workers(e) &&
+               l->free_bytes < (is_accepted ? floor_bytes(l, 0) / 2 : floor_bytes(l, 1)) &&
+               (l->has_taken_reserve ||
+                !has_zeroed_room(l, /* has_messages= */ false, n, is_accepted));
 }
 
-/* If senders could fill the space that was zeroed for workers or the cleaner, they would use up the reserve step by step. */
-static bool takes_reserved_room(const struct shard_log *l, const struct entry *e, enum room room) {
-        return l->has_taken_reserve && room == ROOM_ORDINARY && entry_has_messages(e);
+/* If senders could fill the space that was zeroed for workers or the cleaner, they would use up the reserve step by step.
+ * So would the outputs of jobs. Those that free more than they take may go on down to the floor. */
+static bool
+takes_reserved_room(const struct shard_log *l, const struct entry *e, enum room room, size_t n) {
+        return l->has_taken_reserve && entry_has_messages(e) &&
+               (room == ROOM_DRAIN ? l->free_bytes < floor_bytes(l, 1)
+                                   : !shard_log_has_room(l, room, n));
 }
 
 /* What others have in their logs already may take half of the reserve: what is behind it, and would make
@@ -1091,7 +1105,8 @@ static int append(struct shard_log *l, const struct entry *e, enum room room, bo
         }
         if (entry_has_messages(e) && !has_zeroed_room(l, /* has_messages= */ true, n, is_accepted))
                 zero_admit(l, n);
-        if ((!is_accepted && (takes_floor(l, e, n) || takes_reserved_room(l, e, room))) ||
+        if (takes_floor(l, e, n, is_accepted) ||
+            (!is_accepted && takes_reserved_room(l, e, room, n)) ||
             (!has_room(l, e, n, is_accepted) && !shard_log_has_room(l, room, n))) {
                 l->wanted_bytes = MAX(l->wanted_bytes, (uint64_t) n);
                 return -ENOSPC;

@@ -276,7 +276,7 @@ static void tell_space(struct trio *g) {
                                         g->replicas[k].number,
                                         g->replicas[k].number * 10,
                                         shard_log_is_below_reserve(g->replicas[k].shard->log)
-                                                ? _ROOM_MAX
+                                                ? ROOM_LEASES
                                                 : ROOM_ORDINARY);
 }
 
