@@ -12,7 +12,7 @@ import { type AroundJob, ProcessHooks, runAround } from "./hooks.js";
 import { type Job, type Outcome, type Policy, type RetryOptions, type RunningJob, UnknownTask, policyOf } from "./job.js";
 import { type Performer, workHere } from "./local.js";
 import { type FailedJob, type QueueCounts, counts, failed, ping } from "./monitor.js";
-import { type OutboxPool, isQueueName } from "./outbox.js";
+import { NAME_RULE, type OutboxPool, isQueueName } from "./outbox.js";
 import type { Manifest } from "./pipe.js";
 import { type Schedules, addSchedule, declareSchedules, newSchedules } from "./schedules.js";
 import { Task } from "./task.js";
@@ -41,9 +41,11 @@ export type TaskJob = Job<unknown> & {
 export interface AppOptions extends QueueOptions {
   /** Marks the schedules of its tasks. Each App in a cluster needs its own. */
   name?: string;
+  /** The default queue of its tasks. Each App in a cluster needs its own, or they run each other's jobs. The default is "tasks". */
+  queue?: string;
   /** Workers serve these queues for all tasks, which select one with `options({ queue })`. */
   queues?: readonly string[];
-  /** Stores each id as TASK:ID, so that different tasks can use the same one. */
+  /** Stores each id as TASK:ID, so that different tasks can use the same one. Pass false to share ids without a warning. */
   idsPerTask?: boolean;
   /** A Pool of pg for the database whose table drmq_outbox the workers forward. */
   outbox?: OutboxPool;
@@ -51,7 +53,7 @@ export interface AppOptions extends QueueOptions {
 
 /** The options of `App.declare`, which apply to each job of the task. */
 export interface DeclareOptions extends Pick<SendOptions, "priority" | "keepResult"> {
-  /** The queue to which the jobs are sent. The default is "tasks". */
+  /** The queue to which the jobs are sent. The default is that of the App. */
   queue?: string;
   /** No attempt starts after this time. A duration counts from when the job is due. */
   expires?: Duration;
@@ -92,12 +94,13 @@ export function findApp(module: Record<string, Record<string, unknown> | undefin
 /** A set of tasks, with their gateway and their hooks. Export it from the module that the worker loads. */
 export class App {
   readonly #client: Client;
-  readonly #idsPerTask: boolean;
+  readonly #queue: string;
+  #idsPerTask?: boolean;
   readonly #outbox?: OutboxPool;
   readonly #codec = new Codec();
   readonly #onDead = new OnDead(this.#codec);
   readonly #tasks = new Map<string, { queue: string; handler: TaskHandler; policy: Policy }>();
-  readonly #queues = new Set<string>(); // also of the declared tasks
+  readonly #queues = new Map<string, Set<string>>(); // with the names of their tasks, also of the declared ones
   readonly #sharedQueues: readonly string[];
   readonly #schedules: Schedules;
   readonly #processHooks = new ProcessHooks();
@@ -107,10 +110,12 @@ export class App {
   readonly #before: ((job: TaskJob) => unknown)[] = [];
   readonly #after: ((job: TaskJob, error: unknown) => unknown)[] = [];
 
-  constructor({ idsPerTask = false, outbox, name, queues = [], ...options }: AppOptions = {}) {
+  constructor({ idsPerTask, outbox, name, queue = "tasks", queues = [], ...options }: AppOptions = {}) {
     if (outbox !== undefined && !("idleCount" in Object(outbox))) throw new TypeError("outbox must be a Pool of pg");
     if (!Array.isArray(queues) || !queues.every((queue) => typeof queue === "string" && isQueueName(queue))) throw new TypeError("queues must be a list of names of queues");
-    for (const queue of (this.#sharedQueues = [...queues])) this.#queues.add(queue);
+    if (typeof queue !== "string" || !isQueueName(queue)) throw new TypeError(`${NAME_RULE}, unlike ${encode(queue)}`);
+    this.#queue = queue;
+    this.#sharedQueues = [...queues];
     this.#schedules = newSchedules(name, options.group);
     this.#outbox = outbox;
     this.#idsPerTask = idsPerTask;
@@ -135,12 +140,12 @@ export class App {
   }
 
   /** Returns a task that another program runs, for example one in Python. */
-  declare<Args extends unknown[] = unknown[], Result = unknown>(name: string, { queue = "tasks", ...options }: DeclareOptions = {}): Task<Args, Result> {
+  declare<Args extends unknown[] = unknown[], Result = unknown>(name: string, { queue = this.#queue, ...options }: DeclareOptions = {}): Task<Args, Result> {
     if (typeof name !== "string" || !name) throw new TypeError("A task needs a name");
     this.#client.message({ ...options, data: null }); // so that a wrong option fails now
-    this.#queues.add(queue);
+    for (const one of this.#queuesOf(queue)) this.#queues.set(one, (this.#queues.get(one) ?? new Set<string>()).add(name));
     const performer = () => (this.#tasks.has(name) ? this.#performer : undefined);
-    return new Task({ client: this.#client, queues: this.#queuesOf(queue), performer, outbox: this.#outbox, codec: this.#codec, hooks: this.#beforeSend, running: currentJob as () => RunningJob, idsPerTask: this.#idsPerTask, call: this.#call }, name, queue, options);
+    return new Task({ client: this.#client, queues: this.#queuesOf(queue), performer, outbox: this.#outbox, codec: this.#codec, hooks: this.#beforeSend, running: currentJob as () => RunningJob, idsPerTask: !!this.#idsPerTask, onId: this.#onId, call: this.#call }, name, queue, options);
   }
 
   /** Names the default for the option `onDead`. It does not apply to the callbacks themselves. */
@@ -188,13 +193,13 @@ export class App {
     this.#processHooks.onStop.push(hook);
   }
 
-  /** Returns the number of jobs in each state, for the group of the workers. */
-  counts(queue = "tasks"): Promise<QueueCounts> {
+  /** Returns the number of jobs in each state, for the group of the workers. The default queue is that of the App. */
+  counts(queue: string = this.#queue): Promise<QueueCounts> {
     return counts(this.#client, queue);
   }
 
   /** Returns the oldest dead letters that have been neither retried nor deleted. The default limit is 100. */
-  failed(queue = "tasks", options: { limit?: number } = {}): Promise<FailedJob[]> {
+  failed(queue: string = this.#queue, options: { limit?: number } = {}): Promise<FailedJob[]> {
     return failed(this.#client, queue, options);
   }
 
@@ -209,10 +214,10 @@ export class App {
     const [sources, ended] = [selectSources(service.manifest.sources, queues), new AbortController()];
     const log = options.log ?? ((text: string) => console.error(`drmq: ${printable(text)}`));
     if (service.hooks.onStart.length > 0) await service.hooks.start(); // otherwise the worker handles signals from this call on
-    void declareSchedules(this.#schedules, service.manifest.address, sources, ended.signal, log);
+    const onRecovery = declareSchedules(this.#schedules, service.manifest.address, sources, ended.signal, log);
     const forwarding = this.#outbox && new Forwarder(this.#outbox, this.#client, log).run(ended.signal);
     try {
-      await workHere(service, sources, [...this.#tasks.values()].map((task) => task.policy), options);
+      await workHere(service, sources, [...this.#tasks.values()].map((task) => task.policy), options, onRecovery);
     } finally {
       ended.abort();
       await forwarding;
@@ -233,7 +238,7 @@ export class App {
       address: this.#client.connection.address,
       hasOutbox: !!this.#outbox,
       schedules: this.#schedules,
-      sources: [...attempts].map(([name, attempts]) => ({ name, path: this.#client.queuePath(name), attempts, taskAttempts: fewest(name), callbacks, limits: this.#limits.get(name) ?? {} })),
+      sources: [...attempts].map(([name, attempts]) => ({ name, app: this.#schedules.app, path: this.#client.queuePath(name), attempts, taskAttempts: fewest(name), callbacks, limits: this.#limits.get(name) ?? {} })),
       tasks: [...this.#tasks].map(([name, { policy }]) => [name, { ...policy, delays: undefined }]),
     };
     return { ...this.#performer, outbox: this.#outbox, manifest, hooks: this.#processHooks };
@@ -246,6 +251,14 @@ export class App {
   get #performer(): Performer {
     return { client: this.#client, perform: (job) => runningJobs.run(job, () => this.#perform(job)), onDead: (task) => this.#onDead.template(task) };
   }
+
+  readonly #onId = (queue: string): void => {
+    const [first, second] = this.#queues.get(queue) ?? [];
+    if (this.#idsPerTask !== undefined || second === undefined) return;
+    this.#idsPerTask = false;
+    process.emitWarning(`The tasks of queue ${queue}, such as ${first} and ${second}, share their ids, so a job is dropped if another task has used its id. ` +
+      "To keep them apart, use new App({ idsPerTask: true }). To share them without this warning, pass false");
+  };
 
   readonly #call = async (name: string, args: unknown[], data: () => object, isKept: boolean): Promise<unknown> => {
     const task = this.#tasks.get(name);
@@ -283,7 +296,7 @@ export class App {
     const { task: name, args = [], kwargs = {}, omitted } = (job.parse().data ?? {}) as Record<string, unknown>;
     if (typeof name !== "string" || !Array.isArray(args) || typeof kwargs !== "object" || !kwargs || Array.isArray(kwargs))
       throw new PermanentFailure('The job is not of the form {"task": NAME, "args": [...]}');
-    const start = (key: string, text: string) => runStarter(this.#client, job.queue, this.#queues, key, text);
+    const start = (key: string, text: string) => runStarter(this.#client, job.queue, new Set(this.#queues.keys()), key, text);
     const task = name === STARTER ? { handler: start as TaskHandler, policy: DEFAULT_POLICY } : this.#tasks.get(name);
     if (!task) throw new UnknownTask(`This worker has no task ${JSON.stringify(name)}`);
     Object.assign(job, { task: name, policy: task.policy });

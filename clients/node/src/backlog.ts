@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // The jobs that a capture has yet to run, and the results of those that it has run.
-import { SUMMARY_HEADER } from "./batch.js";
+import { type BatchSummary, SUMMARY_HEADER } from "./batch.js";
 import type { CapturedJob } from "./capture.js";
 import type { NewMessage } from "./client.js";
-import type { Message } from "./job.js";
+import { GatewayError } from "./errors.js";
+import type { Message, RunningJob } from "./job.js";
 import { BATCH_HEADER, KEEP_HEADER, encode } from "./values.js";
 
-type Result = { state: "done" | "gone" | "dead"; value?: string; error?: string };
+type Result = { state: "done" | "gone" | "dead" | "cancelled"; value?: string; error?: string };
 type OpenBatch = { id: string; queue: string; group: string; entries: Entry[]; callbacks: Entry[]; pending: number };
 
 export class Entry {
@@ -15,10 +16,31 @@ export class Entry {
   /** Those that the cluster would add. */
   headers = {};
   batch?: OpenBatch;
+  /** The attempt that is running, and its latest report. */
+  running?: { job: RunningJob; progress?: string };
+  /** Of the last attempt that failed. */
+  error?: string;
   /** As the gateway reports it, once the job has ended. */
   result?: Result & { job: string };
 
   constructor(public job: CapturedJob, readonly offset: number) {}
+
+  get id(): string {
+    return `0:${this.offset}`;
+  }
+
+  get state(): string {
+    const { delay_ms, deliver_at_ms = 0 } = this.job.options as Partial<NewMessage>;
+    if (this.result || this.running) return this.result?.state ?? "running";
+    if (this.attempt > 1) return "retrying";
+    return delay_ms || deliver_at_ms > Date.now() || this.snoozes > 0 ? "delayed" : "ready";
+  }
+
+  /** The gateway's response to a request for the result. */
+  get report(): object {
+    const { id: job, state: status, attempt, snoozes, error } = this;
+    return this.result ?? { job, state: "pending", status, attempt, snoozes, error, progress: this.running?.progress };
+  }
 
   get message(): Message {
     const { job, offset, attempt, snoozes } = this;
@@ -29,43 +51,64 @@ export class Entry {
 
 export class Backlog {
   readonly waiting = new Set<Entry>();
-  readonly #byId = new Map<string, Entry>();
-  readonly #byRoute = new Map<string, { result?: object }>();
+  readonly #byName = new Map<string, Entry>(); // by queue, and position or id:ID
+  readonly #batches = new Map<string, OpenBatch>();
 
-  /** Applies the options id, untilFinished and replace. */
-  add(entry: Entry): void {
-    const { dedup_id, dedup_until, replace } = entry.job.options;
-    const [key, route] = [`${entry.job.queue} ${dedup_id ?? ""}`, `partitions/0/results/${entry.offset}`];
-    const old = dedup_id ? this.#byId.get(key) : undefined;
+  /** Applies the options id, untilFinished and replace. A job in the outbox is also known by the id of its row. */
+  add(entry: Entry, row?: string): void {
+    const { queue, options: { dedup_id: id = row, dedup_until, replace } } = entry.job;
+    const names = [entry.id, ...(id ? [`id:${id}`] : [])].map((name) => `${queue} ${name}`);
+    const old = this.#byName.get(names[1]);
     if (old && replace && this.waiting.has(old)) entry = Object.assign(old, { job: entry.job });
     else if (old && !replace && !(old.result && dedup_until)) entry = old;
     else this.waiting.add(entry);
-    this.#byId.set(key, entry);
-    this.#byRoute.set(route, entry);
+    for (const name of names) this.#byName.set(name, entry);
   }
 
   addBatch(fields: Omit<OpenBatch, "pending">): void {
     const batch = { ...fields, pending: fields.entries.length };
-    for (const entry of batch.entries) this.waiting.add(Object.assign(entry, { batch, headers: { [BATCH_HEADER]: batch.id, [KEEP_HEADER]: "1" } }));
+    this.#batches.set(batch.id, batch);
+    for (const entry of batch.entries) this.add(Object.assign(entry, { batch, headers: { [BATCH_HEADER]: batch.id, [KEEP_HEADER]: "1" } }));
     if (batch.pending === 0) this.#endBatch(batch);
   }
 
   end(entry: Entry, result: Result): void {
-    entry.result = { ...result, job: `0:${entry.offset}` };
+    entry.result = { ...result, job: entry.id };
     if (entry.batch && --entry.batch.pending === 0) this.#endBatch(entry.batch);
   }
 
-  /** Returns what the gateway would report about a job or a batch that has ended. */
-  response(route: string): object | undefined {
-    return this.#byRoute.get(route)?.result;
+  /** Returns the gateway's response to a request about jobs or a batch, or undefined if the route is another. */
+  respond(queue: string, route: string, query: URLSearchParams, body: { jobs: string[] }): object | undefined {
+    const [, offset] = /^partitions\/0\/results\/(\d+)$/.exec(route) ?? [];
+    const [, id, wantsResults] = /^batches\/([^/]+)(\/results)?$/.exec(route) ?? [];
+    const batch = this.#batches.get(id);
+    if (batch) return wantsResults ? { results: batch.entries.map((entry) => entry.report), next: null } : summaryOf(batch);
+    if (offset) return this.#byName.get(`${queue} 0:${offset}`)?.report;
+    if (route === "jobs/cancel") return { results: body.jobs.map((job) => ({ job, result: this.#cancel(this.#byName.get(`${queue} ${job}`)) })) };
+    if (route !== "jobs/find") return undefined;
+    const entry = this.#byName.get(`${queue} ${query.get("job")}`);
+    if (!entry) throw new GatewayError("The capture has not recorded it", 404);
+    const { id: job, state, attempt, snoozes, result, running, error = result?.error } = entry;
+    const attempts = attempt - Number(!running && (!result || state === "cancelled"));
+    return { job, first_job: job, state, attempts, attempts_known: true, retries: 0, snoozes, error, task: entry.job.task && encode(entry.job.task).slice(1, -1) };
   }
 
-  #endBatch({ id, queue, group, entries, callbacks }: OpenBatch): void {
-    const results = entries.map((entry) => entry.result);
-    const [total, failed] = [results.length, results.filter((result) => result?.state === "dead").length];
-    const summary = { batch: id, queue, group, state: failed > 0 ? "failed" : "succeeded", total, pending: 0, succeeded: total - failed, failed };
-    this.#byRoute.set(`batches/${id}`, { result: summary }).set(`batches/${id}/results`, { result: { results, next: null } });
-    const callback = callbacks.find(({ job }) => job.how === (failed > 0 ? "onFailure" : "then"));
+  #cancel(entry?: Entry): string {
+    if (!entry || entry.result) return "finished";
+    this.waiting.delete(entry);
+    this.end(entry, { state: "cancelled", error: "it was cancelled" });
+    entry.running?.job.stop("was cancelled");
+    return "cancelled";
+  }
+
+  #endBatch(batch: OpenBatch): void {
+    const summary = summaryOf(batch);
+    const callback = batch.callbacks.find(({ job }) => job.how === (summary.failed > 0 ? "onFailure" : "then"));
     if (callback) this.waiting.add(Object.assign(callback, { headers: { [SUMMARY_HEADER]: encode(summary) } }));
   }
+}
+
+function summaryOf({ id, queue, group, entries, pending }: OpenBatch): BatchSummary {
+  const [total, failed] = [entries.length, entries.filter(({ state }) => state === "dead" || state === "cancelled").length];
+  return { batch: id, queue, group, state: pending > 0 ? "running" : failed > 0 ? "failed" : "succeeded", total, pending, succeeded: total - pending - failed, failed };
 }

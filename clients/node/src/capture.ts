@@ -62,7 +62,7 @@ class Capture {
     const request = async (call: Call) => this.#request(call);
     const gateway = { once: request, retry: request } as unknown as Gateway;
     Object.assign(capturing, { connection: { address: { url: "capture" }, gateway, created: new Map() }, run: this.#run });
-    capturing.recordRows = (queue, rows) => this.#record("outbox", queue, rows);
+    capturing.recordRows = (queue, rows, ids) => this.#record("outbox", queue, rows, ids);
   }
 
   /** Ends the capture, so that jobs are sent again. */
@@ -99,14 +99,18 @@ class Capture {
   }
 
   async #attempt(app: Performer, entry: Entry, retry: boolean): Promise<void> {
-    const job = this.#newJob(entry.message, entry.job.queue, app.client);
+    const job = this.#newJob(entry.message, entry.job.queue, app.client, entry);
+    entry.running = { job };
     const outcome = await app.perform(job);
+    entry.running = undefined;
+    if (job.isStopped) return;
     const { reason, reject, snooze } = fieldsOf(outcome);
     if (outcome.route === "ack") {
       if (outcome.log) process.emitWarning(`Job ${job.id} ${outcome.log}`);
       this.#recordFollowUps(job.queue, outcome);
       this.#backlog.end(entry, outcome.result ? { state: "done", value: JSON.parse(outcome.result).value } : { state: "gone", error: "it was sent without keepResult" });
     } else if (snooze || (retry && !reject)) {
+      if (!snooze) entry.error = reason;
       entry[snooze ? "snoozes" : "attempt"]++;
       this.#backlog.waiting.add(entry);
     } else {
@@ -122,15 +126,15 @@ class Capture {
     if (this.jobs.length === 0) this.#backlog = new Backlog();
   }
 
-  #record(how: CapturedJob["how"], queue: string, messages: Message[]): Entry[] {
+  #record(how: CapturedJob["how"], queue: string, messages: Message[], rows: string[] = []): Entry[] {
     this.#noticeClear();
-    return messages.map(({ value, topic = queue, ...options }) => {
+    return messages.map(({ value, topic = queue, ...options }, i) => {
       const data = JSON.parse(value);
       const codec = capturing.codecs.get(data?.task);
       const args = codec ? (codec.decode(data.args) as unknown[]).map((arg, i) => (data.omitted?.includes(i) ? undefined : arg)) : [];
       const entry = new Entry({ how, queue: topic, task: codec && data.task, args, data, options }, this.jobs.length);
       this.jobs.push(entry.job);
-      if (!["schedule", "batch", "then", "onFailure"].includes(how)) this.#backlog.add(entry);
+      if (!["schedule", "batch", "then", "onFailure"].includes(how)) this.#backlog.add(entry, rows[i]);
       return entry;
     });
   }
@@ -144,11 +148,13 @@ class Capture {
   }
 
   #request({ method, path, body }: Call): object {
-    const [, name = "", route] = /\/topics\/([^/?]+)\/?([^?]*)/.exec(path) ?? [];
+    const [, name = "", route, search] = /\/topics\/([^/?]+)\/?([^?]*)(.*)/.exec(path) ?? [];
     const [topic, first, request] = [decodeURIComponent(name), this.jobs.length, JSON.parse(body ?? "null")];
-    const until = path.includes("dedup_until=finished") && { dedup_until: "finished" };
-    const response = this.#backlog.response(route);
-    if (response) return response;
+    const query = new URLSearchParams(search);
+    const until = query.has("dedup_until") && { dedup_until: "finished" };
+    const response = this.#backlog.respond(topic, route, query, request);
+    // Nothing would run the job while the caller waits for it.
+    if (response && !(query.has("wait_ms") && ["pending", "running"].includes(Object(response).state))) return response;
     if (route === "produce") this.#record("send", topic, request.map((message: Message) => ({ ...message, ...until })));
     else if (route === "batches/parts") return { part: this.#parts.push(request.jobs) - 1 };
     else if (route === "batches") this.#recordBatch({ ...request, topic });
@@ -158,11 +164,15 @@ class Capture {
     return { batch: `0:${first}`, results: this.jobs.slice(first).map((_, i) => ({ partition: 0, offset: first + i })) };
   }
 
-  #newJob(message: Delivery, queue: string, client: Client): CapturingJob {
+  #newJob(message: Delivery, queue: string, client: Client, entry?: Entry): CapturingJob {
     const job = new CapturingJob(message, queue, client, () => {});
     const check = job.progress; // it reports only now and then
-    Object.assign(job, { progress: (progress: Progress) => (check(progress), void this.progress.push(JSON.parse(encode(progress)))) });
-    return job;
+    const progress = (report: Progress) => {
+      check(report);
+      this.progress.push(JSON.parse(encode(report)));
+      if (entry?.running) entry.running.progress = encode(report);
+    };
+    return Object.assign(job, { progress });
   }
 
   #recordDeath({ task, queue, message, attempt }: RunningJob, error: string): void {

@@ -20,7 +20,7 @@ export const testUrls = new Set<string | undefined>();
 export const testServer = { emptied: 0 };
 
 /** The capture of a unit test, which takes the place of every gateway. */
-export const capturing: { connection?: ReturnType<typeof connect>; codecs: Map<string, Codec>; run?: Runner; recordRows?: (queue: string, rows: NewMessage[]) => void } =
+export const capturing: { connection?: ReturnType<typeof connect>; codecs: Map<string, Codec>; run?: Runner; recordRows?: (queue: string, rows: NewMessage[], ids: string[]) => void } =
   { codecs: new Map() };
 /** What runs each task that was sent during a capture. */
 export const capturedApps = new Map<string | undefined, Performer | undefined>();

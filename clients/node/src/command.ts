@@ -6,12 +6,13 @@ import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { SERVICE, findApp, selectSources } from "./app.js";
+import { containerWarnings } from "./container.js";
 import { DrmqError, Interrupted } from "./errors.js";
 import { LOADING, STOPPING, type State, answerProbes, notifySystemd } from "./health.js";
 import { parseOrder, runOrder, superviseForwarder } from "./outbox-command.js";
 import { Pool } from "./pool.js";
 import { declareSchedules, reconcile } from "./schedules.js";
-import { milliseconds, printable } from "./values.js";
+import { milliseconds, printable, withoutSecrets } from "./values.js";
 import { LEASE_RANGE, Worker } from "./worker.js";
 
 const HELP = `Usage: drmq-tasks-node [OPTION...] FILE
@@ -74,6 +75,7 @@ function parse() {
     file: resolve(positionals[0]),
     queues: values.queues?.split(","),
     processes: count("processes", values.processes ?? String(availableParallelism())),
+    hasDefaultProcesses: values.processes === undefined,
     concurrency: count("concurrency", values.concurrency ?? "1"),
     maxJobs: values["max-jobs"] === undefined ? Infinity : count("max-jobs", values["max-jobs"]),
     maxMemory: values["max-memory"] === undefined ? 0 : bytes(values["max-memory"]),
@@ -86,10 +88,11 @@ function parse() {
   };
 }
 
-async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, ...options }: Extract<ReturnType<typeof parse>, { lease: number }>): Promise<void> {
+async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, hasDefaultProcesses, ...options }: Extract<ReturnType<typeof parse>, { lease: number }>): Promise<void> {
   const stop = new AbortController();
   const stopped = new Promise<undefined>((done) => stop.signal.addEventListener("abort", () => done(undefined)));
   let worker: Worker | undefined;
+  let outboxProblem: string | undefined;
   const onSignal = () => {
     if (stop.signal.aborted) return worker?.interrupt();
     if (worker) worker.isSignalled = true;
@@ -98,12 +101,13 @@ async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, ...op
   };
   process.on("SIGTERM", onSignal).on("SIGINT", onSignal).on("SIGHUP", onSignal);
   const state = (): State => ({
-    problem: stop.signal.aborted || worker?.isStopping ? STOPPING : worker ? worker.outage : LOADING,
+    problem: stop.signal.aborted || worker?.isStopping ? STOPPING : worker ? (worker.outage ?? outboxProblem) : LOADING,
     activity: `${worker ? pool.running : 0} running, ${worker?.ends.succeeded ?? 0} succeeded, ${worker?.ends.failed ?? 0} failed`,
   });
   const isWatched = !!(health || process.env.NOTIFY_SOCKET);
   if (health) await answerProbes(health, state, log);
   void notifySystemd(state, log);
+  for (const text of containerWarnings(hasDefaultProcesses ? options.processes : undefined)) log(text);
   const pool = new Pool({ ...options, log });
   const timer = setInterval(() => pool.sweep(performance.now()), 1000);
   try {
@@ -112,9 +116,9 @@ async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, ...op
     const sources = selectSources(manifest.sources, options.queues);
     log(`Running the tasks of ${sources.map((source) => source.name).join(", ")} in ${options.processes} ${options.processes === 1 ? "process" : "processes"}`);
     worker = new Worker(manifest.address, sources, pool, { lease, stopTimeout, prefetch, signal: stop.signal, log });
-    Object.assign(worker, { isSignalled: false, isWatched, logsJobs });
-    void declareSchedules(manifest.schedules, manifest.address, sources, stop.signal, log);
-    const forwarding = manifest.hasOutbox && superviseForwarder(options.file, stop.signal, log);
+    const onRecovery = declareSchedules(manifest.schedules, manifest.address, sources, stop.signal, log);
+    Object.assign(worker, { isSignalled: false, isWatched, logsJobs, onRecovery });
+    const forwarding = manifest.hasOutbox && superviseForwarder(options.file, stop.signal, log, (problem) => (outboxProblem = problem));
     await worker.run().finally(() => (stop.abort(), forwarding));
   } finally {
     await pool.close();
@@ -125,7 +129,7 @@ async function pruneSchedules(file: string): Promise<number> {
   const service = findApp(await import(pathToFileURL(file).href))?.[SERVICE]();
   if (!service?.manifest.schedules.app) throw new DrmqError(`${file} exports no App with a name, which marks its schedules`);
   selectSources(service.manifest.sources); // this fails if the tasks have not been imported
-  return (await reconcile(service.manifest.schedules, service.client, true, log)) ? 0 : 1;
+  return (await reconcile(service.manifest.schedules, service.client, true, log)).length > 0 ? 1 : 0;
 }
 
 async function main(): Promise<number> {
@@ -138,7 +142,7 @@ async function main(): Promise<number> {
     return 2;
   }
   // The application's pool would keep the process running.
-  if (options && "verb" in options) process.exit(await runOrder(options, log).catch((error: unknown) => (log(`${error}`), 1)));
+  if (options && "verb" in options) process.exit(await runOrder(options, log).catch((error: unknown) => (log(withoutSecrets(`${error}`)), 1)));
   if (options?.prunes) process.exit(await pruneSchedules(options.file).catch((error: unknown) => (log(`Cannot prune the schedules: ${error}`), 1)));
   try {
     if (options) await supervise(options);

@@ -6,6 +6,9 @@ import type { Message } from "./job.js";
 import { PARENT_HEADER, encode } from "./values.js";
 
 const DEAD_TYPE = "drmq.dead";
+const HEADERS_MAX = 1000; // the gateway's limit for a job
+const SMALL_HEADER_BYTES = 1000;
+const TRACE_HEADERS = ["traceparent", "tracestate"];
 
 /** @internal */
 export const TEMPLATE = Symbol("template");
@@ -28,7 +31,7 @@ type Stored = { job: string; queue: string; id: string; own_id: string | null; e
 export class DeadJob<Args extends unknown[] = unknown[]> {
   /** The name of the task that has failed. */
   readonly task: string = "";
-  /** The arguments, as the task got them. If they cannot be decoded, they are the JSON that was sent. */
+  /** The arguments, as the task got them. If they cannot be decoded, they are the JSON that was sent. The list is empty if they are too large to pass on. */
   readonly args = [] as unknown[] as Args;
   /** The error of the last attempt that failed. */
   readonly error: string = "";
@@ -46,16 +49,33 @@ export class DeadJob<Args extends unknown[] = unknown[]> {
   }
 }
 
+/** The headers that a chained job can have. The trace comes first, because those beyond the limit are left out. */
+function inheritedHeaders({ headers }: Letter): string[][] {
+  const all = Object.entries(headers).flatMap(([name, values]) => {
+    const value: unknown = Array.isArray(values) ? values.at(-1) : values;
+    return typeof value === "string" && !/^drmq-/i.test(name) && !(name + value).includes("\0") ? [[name, value]] : [];
+  });
+  return all.sort(([a], [b]) => Number(TRACE_HEADERS.includes(b)) - Number(TRACE_HEADERS.includes(a)));
+}
+
+/** Yields the letter, and then ever less of it with a description of what it lacks, in case its callback is too large. */
+export function* reductions(letter: Letter, task: string): Generator<[Letter, lacks?: string]> {
+  yield [letter];
+  const headers = Object.fromEntries(inheritedHeaders(letter).filter((pair) => Buffer.byteLength(pair.join("")) <= SMALL_HEADER_BYTES));
+  const value = encode({ task, args: [] });
+  yield [{ ...letter, headers }, "large headers"];
+  yield [{ ...letter, headers, value }, "arguments and large headers"];
+  yield [{ ...letter, headers: {}, value }, "arguments and headers"];
+}
+
 export function callbackFor(template: Template, queue: string, letter: Letter): Template {
   const id = `${letter.origin.partition}:${letter.origin.offset}`;
-  const own = Object.entries(letter.headers).flatMap(([name, values]) => {
-    const value: unknown = Array.isArray(values) ? values.at(-1) : values;
-    return typeof value === "string" && !/^drmq-/i.test(name) ? [[name, value]] : [];
-  });
+  const own = { ...template.headers, [PARENT_HEADER]: `${queue}/${id}` };
+  const inherited = inheritedHeaders(letter).slice(0, Math.max(0, HEADERS_MAX - Object.keys(own).length));
   const value: Stored = { job: letter.value ?? "", queue, id, own_id: letter.id ?? null, error: letter.error ?? letter.stderr ?? "", attempts: letter.attempts };
   const data = JSON.parse(template.value);
   data.args[0] = { $type: DEAD_TYPE, value };
-  return { ...template, value: encode(data), headers: { ...Object.fromEntries(own), ...template.headers, [PARENT_HEADER]: `${queue}/${id}` } };
+  return { ...template, value: encode(data), headers: { ...Object.fromEntries(inherited), ...own } };
 }
 
 function restore(codec: Codec, { job, queue, id, own_id, error, attempts }: Stored): DeadJob {

@@ -11,7 +11,7 @@ import { BY_INDEX, Database, NOW, type Raw, lenient, raw } from "./outbox-table.
 import { Tracker } from "./outbox-tracker.js";
 import { JOB_BYTES_MAX, NAME_RULE, type OutboxPool, VERSION, WAKE_MS, isQueueName } from "./outbox.js";
 import { otherTask } from "./results.js";
-import { encode } from "./values.js";
+import { encode, withoutSecrets } from "./values.js";
 
 export const CLAIM_MS = 5000;
 export const LATE_MS = 60_000; // older rows are a backlog
@@ -76,16 +76,21 @@ export class Forwarder {
 
   constructor(readonly pool: OutboxPool, readonly client: Client, readonly log: (message: string) => void) {}
 
+  get databaseProblem(): string | undefined {
+    if (this.#failures > 0) return "Cannot use the database";
+    return this.#hasConnected ? undefined : "Connecting to the database";
+  }
+
   /** A standby makes no requests to the gateway. */
   get health(): State {
-    if (this.#failures > 0 || !this.#hasConnected) return { problem: this.#failures > 0 ? "Cannot use the database" : "Connecting to the database", activity: "not forwarding" };
+    if (this.databaseProblem) return { problem: this.databaseProblem, activity: "not forwarding" };
     return this.#election.isActive ? { problem: this.#outage, activity: "forwarding" } : { activity: "standing by" };
   }
 
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted)
       await this.#serve(signal).catch((error: unknown) => {
-        if (this.#isDue("database", 10_000)) this.log(`Cannot use the table drmq_outbox, and will try again: ${oneLine(error)}`);
+        if (this.#isDue("database", 10_000)) this.log(`Cannot use the table drmq_outbox, and will try again: ${oneLine(withoutSecrets(String(error)))}`);
         return backoff(this.#failures++, signal);
       });
   }

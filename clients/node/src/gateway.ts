@@ -9,6 +9,7 @@ import { resolve as resolvePath } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type ConnectionOptions, type TLSSocket } from "node:tls";
 import { GatewayError, isRetriable } from "./errors.js";
+import { withoutSecrets } from "./values.js";
 
 // The gateway gives up on the brokers after 10 s, and closes a connection that is idle for 75 s.
 export const RESPONSE_MS = 15_000;
@@ -54,7 +55,7 @@ class Login {
       if (!/^[!-~]+$/.test(token)) throw new Error("its first line is not a token");
       this.#token = token;
     } catch (error) {
-      if (!this.#token) throw Object.assign(new GatewayError(`Cannot read the token from ${this.file}: ${(error as Error).message}`), { retriable: false });
+      if (!this.#token) throw Object.assign(new GatewayError(withoutSecrets(`Cannot read the token from ${this.file}: ${(error as Error).message}`)), { retriable: false });
     }
     return this.#token;
   }
@@ -105,17 +106,27 @@ function hasVanished({ remoteAddress: host, remotePort: port }: net.Socket): Pro
   });
 }
 
+function parseUrl(text: string): URL {
+  try {
+    if (/^https?:\/\/[^/@]+(\/|$)/.test(text)) return new URL(text);
+  } catch {
+    // This error quotes the text, which may have a password.
+  }
+  throw new TypeError("The URL must look like http://127.0.0.1:8080; pass a login as a token");
+}
+
 /** One gateway. */
 class Endpoint {
   readonly #url: URL;
+  readonly #name: string; // for errors, without the parts in which a user may have put a login
   readonly #transport: typeof http | typeof https;
   readonly #agent: http.Agent;
   #probe?: Promise<boolean>; // shared by the requests that wait
 
   /** Requests beyond `maxSockets` wait for a connection. */
   constructor(url: string, maxSockets: number, caFile: string | undefined, readonly hasOthers: boolean) {
-    if (!/^https?:\/\/[^/@]+(\/|$)/.test(url)) throw new TypeError("The URL must look like http://127.0.0.1:8080; pass a login as a token");
-    this.#url = new URL(url);
+    this.#url = parseUrl(url);
+    this.#name = withoutSecrets(this.#url.origin + this.#url.pathname);
     this.#transport = this.#url.protocol === "https:" ? https : http;
     const options = { keepAlive: true, timeout: IDLE_MS, maxSockets };
     this.#agent = caFile && this.#transport === https ? trustingAgent(options, resolvePath(caFile)) : new this.#transport.Agent(options);
@@ -134,8 +145,8 @@ class Endpoint {
     return new Promise((resolve, reject) => {
       const fail = (error: Error) => {
         if ((request.socket as TLSSocket | null)?.authorizationError)
-          reject(Object.assign(new GatewayError(`Cannot trust ${this.#url}: ${error.message}. Check the URL and DRMQ_CA`), { retriable: false }));
-        else reject(new GatewayError(`No response from ${this.#url}: ${error.message || error}`));
+          reject(Object.assign(new GatewayError(`Cannot trust ${this.#name}: ${error.message}. Check the URL and DRMQ_CA`), { retriable: false }));
+        else reject(new GatewayError(`No response from ${this.#name}: ${error.message || error}`));
       };
       const headers = { "Content-Type": "application/json", ...extra };
       const options = { method, path: this.#url.pathname.replace(/\/+$/, "") + path, headers, timeout, agent: this.#agent };
@@ -168,9 +179,9 @@ class Endpoint {
     try {
       reply = JSON.parse(text || "{}") ?? {};
     } catch {
-      throw new GatewayError(`The response from ${this.#url} has status ${status} and is not JSON`, status);
+      throw new GatewayError(`The response from ${this.#name} has status ${status} and is not JSON`, status);
     }
-    if (status >= 300) throw new GatewayError(String(reply.detail ?? `Status ${status} from ${this.#url}`), status, reply);
+    if (status >= 300) throw new GatewayError(String(reply.detail ?? `Status ${status} from ${this.#name}`), status, reply);
     return reply as T;
   }
 }

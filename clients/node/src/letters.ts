@@ -5,7 +5,7 @@
 // This needs no code of the App, so it runs in the process that holds the leases, however busy the handlers are.
 import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Letter, type Template, callbackFor } from "./dead.js";
+import { type Letter, type Template, callbackFor, reductions } from "./dead.js";
 import { DrmqError, GatewayError } from "./errors.js";
 import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS, backoff } from "./gateway.js";
 import { DECLINE_MS_MAX, type Message } from "./job.js";
@@ -117,14 +117,33 @@ export class LetterReader {
     return listed.get(key);
   }
 
+  async #acknowledge(message: Message, callback?: Template): Promise<void> {
+    await this.#post("ack", message, { runs: [[RUN_NAME, null, null, null]], follow_ups: callback && [{ jobs: [callback] }] });
+  }
+
+  /** Only the gateway knows how large a callback can be. */
+  async #sendCallback(message: Message, template: Template, letter: Letter, task: string): Promise<void> {
+    let rejection;
+    for (const [part, lacks] of reductions(letter, task)) {
+      try {
+        await this.#acknowledge(message, callbackFor(template, this.source.name, part));
+        if (lacks) this.options.log(`onDead for job ${letter.origin.partition}:${letter.origin.offset} of queue ${this.source.name} lacks the job's ${lacks}: ${rejection}`);
+        return;
+      } catch (error) {
+        if (!(error instanceof GatewayError && [400, 413].includes(error.status))) throw error;
+        rejection = error;
+      }
+    }
+    throw rejection;
+  }
+
   async #settle(message: Message, listed: Map<string, Letter>): Promise<void> {
     const task = taskOf(message);
     const template = task ? this.#callbacks.get(task) : null;
     try {
       const letter = template === null ? undefined : await this.#find(message, listed);
       if (letter && !template) throw new DrmqError(`This worker has no task ${JSON.stringify(task)}`);
-      const follow_ups = letter && template ? [{ jobs: [callbackFor(template, this.source.name, letter)] }] : undefined;
-      await this.#post("ack", message, { runs: [[RUN_NAME, null, null, null]], follow_ups });
+      await (letter && template && task ? this.#sendCallback(message, template, letter, task) : this.#acknowledge(message));
     } catch (error) {
       if (!(error instanceof DrmqError) || (error instanceof GatewayError && !error.status)) throw error;
       const [delay_ms, reason] = [Math.min(1000 * 2 ** message.delivery, DECLINE_MS_MAX), Buffer.from(error.message).toString("utf8", 0, 1020)];

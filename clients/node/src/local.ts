@@ -77,8 +77,9 @@ class LocalRunner implements Runner {
 
 const ignore = () => {};
 
-export function workHere(performer: Performer, sources: Source[], policies: Policy[], options: WorkerOptions): Promise<void> {
+export function workHere(performer: Performer, sources: Source[], policies: Policy[], options: WorkerOptions, onRecovery?: () => void): Promise<void> {
   if (!options.log) process.stderr.off("error", ignore).on("error", ignore); // the reader of the log may go away
   const blocked = Math.max(...policies.map(({ timeout = BLOCKED_MS }) => timeout));
-  return new Worker(performer.client.connection.address, sources, new LocalRunner(performer, options.concurrency ?? 1), options, blocked).run();
+  const worker = new Worker(performer.client.connection.address, sources, new LocalRunner(performer, options.concurrency ?? 1), options, blocked);
+  return Object.assign(worker, { onRecovery }).run();
 }

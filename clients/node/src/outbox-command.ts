@@ -13,6 +13,8 @@ import { Database, NOW, SCHEMA } from "./outbox-table.js";
 import { type OutboxPool, VERSION } from "./outbox.js";
 import { encode } from "./values.js";
 
+const HEALTH_MS = 100;
+
 type Log = (message: string) => void;
 export type OutboxOrder = { file: string; verb: string; rows: string[]; health?: ProbeAddress };
 
@@ -63,6 +65,16 @@ async function reportWaits(pool: OutboxPool, signal: AbortSignal): Promise<void>
   }
 }
 
+/** Sends each change of the forwarder's access to the database. The worker has its own view of the gateway. */
+function tellWorker(forwarder: Forwarder): void {
+  let last: string | null | undefined;
+  setInterval(() => {
+    const outboxProblem = forwarder.databaseProblem ?? null;
+    if (outboxProblem !== last) process.send?.({ outboxProblem }, undefined, {}, () => {}); // the worker may have ended
+    last = outboxProblem;
+  }, HEALTH_MS).unref();
+}
+
 /** Returns the exit status. */
 export async function runOrder(order: OutboxOrder, log: Log): Promise<number> {
   const stop = new AbortController();
@@ -80,6 +92,7 @@ export async function runOrder(order: OutboxOrder, log: Log): Promise<number> {
   if (order.verb === "forward") {
     log("Forwarding the outbox");
     forwarder = new Forwarder(outbox, client, log);
+    if (process.send) tellWorker(forwarder);
     return forwarder.run(stop.signal).then(() => 0);
   }
   const database = new Database(await outbox.connect());
@@ -94,13 +107,17 @@ export async function runOrder(order: OutboxOrder, log: Log): Promise<number> {
 }
 
 /** Keeps a forwarder running. It has its own process, so that no handler can block it or kill it. */
-export async function superviseForwarder(file: string, signal: AbortSignal, log: Log): Promise<void> {
+export async function superviseForwarder(file: string, signal: AbortSignal, log: Log, onHealth: (problem?: string) => void): Promise<void> {
+  const report = (problem?: string | null) => onHealth(problem ? `The outbox is not forwarded: ${problem}` : undefined);
+  report(LOADING);
   while (!signal.aborted) {
     const child = fork(join(__dirname, "command.js"), [file, "--outbox", "forward"], { detached: true });
+    child.on("message", (message) => "outboxProblem" in Object(message) && child.connected && report(Object(message).outboxProblem));
     const end = () => (child.kill(), setTimeout(() => child.kill("SIGKILL"), CLAIM_MS).unref());
     signal.addEventListener("abort", end);
     const [status, name] = await once(child, "exit").catch((error: unknown) => [error]);
     signal.removeEventListener("abort", end);
+    report("Its process has ended");
     if (await sleep(1000, true, { signal }).catch(() => false)) log(`The forwarder of the outbox has ended with ${name ?? status}, and is replaced`);
   }
 }

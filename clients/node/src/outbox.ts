@@ -5,8 +5,8 @@ import { randomUUID } from "node:crypto";
 import type { EventEmitter } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type NewMessage, capturing } from "./client.js";
-import { type Connection, type Transaction, sessionOf } from "./transactions.js";
-import { encode } from "./values.js";
+import { type Connection, type Transaction, hasCommitted, sessionOf } from "./transactions.js";
+import { encode, withoutSecrets } from "./values.js";
 
 const ID_BYTES_MAX = 255;
 const READ_MS = 5000;
@@ -44,17 +44,18 @@ async function queryPool(pool: OutboxPool, text: string, values?: unknown[]): Re
 
 /** Whether the row has committed and still waits. The sender may lack the right to read it, or hold all clients of the pool. */
 export async function hasRow(pool: OutboxPool, id: string): Promise<boolean> {
+  if (capturing.recordRows) return false;
   const read = async () => (await queryPool(pool, "SELECT 1 FROM drmq_outbox WHERE id = $1", [id])).rows.length > 0;
   const timeout = sleep(READ_MS, undefined, { ref: false }).then(() => Promise.reject(new Error("The pool has not answered in time")));
   return Promise.race([read(), timeout]).catch((error: unknown) => {
-    process.emitWarning(`Cannot read the outbox, so an earlier job with the same id may be taken for this one. ${error}`);
+    process.emitWarning(`Cannot read the outbox, so an earlier job with the same id may be taken for this one. ${withoutSecrets(String(error))}`);
     return false;
   });
 }
 
 const watched = new WeakSet<object>();
 let nextWake = 0;
-let hasWarned = false;
+const warned = new WeakSet<OutboxPool>();
 
 /** Notifies the forwarder when the client's transaction has ended. In the transaction, NOTIFY would make all commits take turns. */
 function wakeAfter(wire: EventEmitter | undefined, pool: OutboxPool, queue: string): void {
@@ -87,7 +88,7 @@ export async function insertRows(connection: Connection | Transaction, pool: Out
   }
   const ids = messages.map(() => randomUUID());
   if (capturing.recordRows) {
-    capturing.recordRows(queue, untilFinished ? messages.map((message) => ({ ...message, dedup_until: "finished" })) : messages);
+    capturing.recordRows(queue, untilFinished ? messages.map((message) => ({ ...message, dedup_until: "finished" })) : messages, ids);
     return ids;
   }
   const session = sessionOf(connection);
@@ -97,9 +98,9 @@ export async function insertRows(connection: Connection | Transaction, pool: Out
     `INSERT INTO drmq_outbox (${column}queue, id, data, options) SELECT ${version}$1::text, * FROM unnest($2::text::text[], $3::text::text[], $4::text::json[])`,
     [queue, ...[ids, messages.map((message) => message.value), options].map(arrayLiteral)],
   );
-  if (ids.length > 0 && (await session.hasCommitted?.()) && !hasWarned) {
-    hasWarned = true;
-    process.emitWarning(`A job for queue ${queue} was sent on a connection outside a transaction, so no rollback can undo it. Run BEGIN first`);
+  if (ids.length > 0 && !warned.has(pool) && (await hasCommitted(session)) && !warned.has(pool)) {
+    warned.add(pool);
+    process.emitWarning(`A job for queue ${queue} was sent on a connection outside a transaction, so no rollback can undo it. Pass the transaction itself, or run BEGIN first`);
   }
   return ids;
 }

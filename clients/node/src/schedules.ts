@@ -4,9 +4,8 @@ import { createHash } from "node:crypto";
 import { Client, type ScheduleOptions } from "./client.js";
 import { DrmqError, isRetriable } from "./errors.js";
 import { type Address, backoff } from "./gateway.js";
-import { encode, milliseconds } from "./values.js";
+import { APP_HEADER, encode, milliseconds } from "./values.js";
 
-const APP_HEADER = "x-drmq-app";
 const NAME_MAX = 249;
 const PRUNE = "run the worker's command with --prune-schedules";
 
@@ -37,29 +36,61 @@ export function addSchedule({ app, wanted }: Schedules, task: string, queue: str
   wanted.push({ name, queue, data: { task, args: [] }, options: { ...options, headers: { [APP_HEADER]: app } } });
 }
 
-/** Declares the schedules of a worker's queues. It waits through an outage, and only logs errors. */
-export async function declareSchedules(schedules: Schedules, address: Address, sources: { name: string }[], signal: AbortSignal, log: Log): Promise<void> {
-  for (let failures = 0; schedules.app && !signal.aborted; await backoff(failures++, signal)) {
-    try {
-      const client = new Client({ ...address, token: address.tokenFile ? undefined : (address.token ?? ""), tokenFile: address.tokenFile || undefined, group: schedules.group, timeout: 0 }, true);
-      for (const { name } of sources) client.served.add(name);
-      return void (await reconcile(schedules, client, false, log));
-    } catch (error) {
-      if (!isRetriable(error)) return log(`Cannot declare the schedules: ${error}`);
-      if (failures === 0) log(`Cannot declare the schedules yet, and will try again: ${error}`);
+const list = async (client: Client) => (await client.request<{ schedules: Stored[] }>({ method: "GET", path: "/schedules" })).schedules;
+
+/**
+ * Declares the schedules of a worker's queues in the background. It waits through an outage, and only logs errors.
+ * Returns the function to call after each later outage, from which the cluster may have returned without its data.
+ */
+export function declareSchedules(schedules: Schedules, address: Address, sources: { name: string }[], signal: AbortSignal, log: Log): () => void {
+  let declared: string[] = [];
+  let missing: string[] = [];
+  let isCheckDue = false;
+
+  async function persist(verb: string, action: (client: Client) => Promise<void>): Promise<void> {
+    for (let failures = 0; !signal.aborted; await backoff(failures++, signal)) {
+      try {
+        const client = new Client({ ...address, token: address.tokenFile ? undefined : (address.token ?? ""), tokenFile: address.tokenFile || undefined, group: schedules.group, timeout: 0 }, true);
+        for (const { name } of sources) client.served.add(name);
+        return await action(client);
+      } catch (error) {
+        if (!isRetriable(error)) return log(`Cannot ${verb} the schedules: ${error}`);
+        if (failures === 0) log(`Cannot ${verb} the schedules yet, and will try again: ${error}`);
+      }
     }
   }
+
+  async function declare(client: Client): Promise<void> {
+    const failed = await reconcile(schedules, client, false, log);
+    declared = schedules.wanted.filter(({ name, queue }) => client.served.has(queue) && !failed.includes(name)).map(({ name }) => name);
+  }
+
+  async function check(client: Client): Promise<void> {
+    const [stored, known] = [await list(client), missing];
+    missing = declared.filter((name) => !stored.some((row) => row.name === name));
+    for (const name of missing) if (!known.includes(name)) log(`Schedule ${name} is missing from the cluster, and sends no jobs. To declare it again, restart the worker`);
+  }
+
+  let work = schedules.app ? persist("declare", declare) : Promise.resolve();
+  return () => {
+    if (isCheckDue) return;
+    isCheckDue = true;
+    work = work.then(() => {
+      isCheckDue = false;
+      return declared.length > 0 ? persist("check", check) : undefined;
+    });
+  };
 }
 
-/** Returns whether all succeeded. Workers never prune, because they may be older than a schedule. */
-export async function reconcile({ app, wanted }: Schedules, client: Client, prunes: boolean, log: Log): Promise<boolean> {
-  const { schedules: stored } = await client.request<{ schedules: Stored[] }>({ method: "GET", path: "/schedules" });
+/** Returns the names of those that failed. Workers never prune, because they may be older than a schedule. */
+export async function reconcile({ app, wanted }: Schedules, client: Client, prunes: boolean, log: Log): Promise<string[]> {
+  const stored = await list(client);
   const owns = (row: Stored) => row.headers?.[APP_HEADER] === app && row.name.startsWith(`${app}.`);
-  let isComplete = true;
+  const failed: string[] = [];
   const complain = (verb: string, name: string) => (error: Error) => {
     if (isRetriable(error)) throw error;
     log(`Cannot ${verb} schedule ${name}: ${error.message}`);
-    isComplete = false;
+    failed.push(name);
   };
 
   /** A schedule cannot change its queue. A temporary copy proves the new definition, and runs if a move fails. */
@@ -88,11 +119,11 @@ export async function reconcile({ app, wanted }: Schedules, client: Client, prun
   }
 
   for (const schedule of wanted) if (client.served.has(schedule.queue)) await store(schedule).catch(complain("declare", schedule.name));
-  const isDeclared = isComplete;
+  const isDeclared = failed.length === 0;
   for (const { name, topic } of stored.filter((row) => owns(row) && !wanted.some((schedule) => schedule.name === row.name))) {
     if (!prunes) log(`Schedule ${name} is no longer in the code. To remove it, ${PRUNE}`);
     else if (!isDeclared) log(`Schedule ${name} is kept until all others can be declared`); // its task may have been renamed
     else await client.unschedule(topic, name).then(() => log(`Removed schedule ${name}`), complain("remove", name));
   }
-  return isComplete;
+  return failed;
 }

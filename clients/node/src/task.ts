@@ -19,7 +19,7 @@ const NO_CONNECTION = "Chains, callbacks and schedules take no connection. Send 
 
 /** The parts of an App that its tasks use. */
 type Owner = { client: Client; outbox?: OutboxPool; codec: Codec; hooks: ((headers: Headers, task: string) => void)[]; running: () => RunningJob; idsPerTask: boolean;
-  queues: string[]; performer: () => Performer | undefined;
+  onId: (queue: string) => void; queues: string[]; performer: () => Performer | undefined;
   call: (name: string, args: unknown[], data: () => object, isKept: boolean) => Promise<unknown> };
 /** The argument of a task that can be called with exactly one. */
 type Item<Args extends unknown[]> = [Args[0]] extends Args ? Args[0] : never;
@@ -196,6 +196,7 @@ export class Task<Args extends unknown[], Result> {
 
   get #id(): string | undefined {
     const id = asId(this.#options.id);
+    if (id !== undefined) this.#owner.onId(this.queue);
     return this.#prefix && id ? this.#prefix + id : id;
   }
 

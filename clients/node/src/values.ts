@@ -6,6 +6,7 @@ export type Duration = number | string;
 export type Bytes = string | { base64: string };
 
 const UNIT_MS = new Map(Object.entries({ ms: 1, s: 1000, m: 60_000, min: 60_000, h: 3_600_000, d: 86_400_000 }));
+export const APP_HEADER = "x-drmq-app";
 export const BATCH_HEADER = "drmq-batch";
 /** The $type that takes the place of a result. Its value is the reason. */
 export const UNSTORED = "drmq.unstored";
@@ -116,6 +117,11 @@ export function takeBatch<T>(list: T[], maxBytes: number, text: (item: T) => str
     if (n > 0 && size > maxBytes) break;
   }
   return list.splice(0, n);
+}
+
+/** Masks tokens and passwords in a text that may quote a setting. */
+export function withoutSecrets(text: string): string {
+  return text.replace(/(drmq_[\da-f]{16}_|\beyJ[\w-]*\.)[\w.-]+/g, "$1***").replace(/(:\/\/[^\s:/]*:)\S*@/g, "$1***@").replace(/(password *= *)('[^']*'|[^\s&]+)/gi, "$1***");
 }
 
 /** Errors quote the data of jobs, so a log shows their control characters as escapes. */

@@ -16,7 +16,7 @@ import { LetterReader } from "./letters.js";
 import { Pace } from "./pace.js";
 import { watchPrograms } from "./programs.js";
 import { endOf, nameOf, runsField } from "./runs.js";
-import { type Duration, type Limits, milliseconds, rejectOptions, takeBatch, printable } from "./values.js";
+import { APP_HEADER, type Duration, type Limits, SCHEDULE_HEADER, encode, milliseconds, rejectOptions, takeBatch, printable } from "./values.js";
 
 export const LEASE_RANGE = [1000, 12 * 3_600_000] as const;
 // A worker fetches the jobs for this much time ahead, or for two requests if those are slow. It returns jobs that have
@@ -39,12 +39,13 @@ const PARKED_MS = 60_000;
 const ALONE_JOBS = 16;
 // A job that arrives from a dead worker in a later attempt always runs alone.
 const SPARE_ATTEMPTS = 3;
+const OTHER_APPS_MAX = 100; // that a worker warns of
 
 /** The workers that a signal has stopped, and whose jobs still run. No other worker starts meanwhile. */
 const draining = new Set<Worker>();
 
-/** `taskAttempts` is the fewest attempts that any task of the queue has. A plain queue lacks it. */
-export type Source = { name: string; path: string; attempts?: number; taskAttempts?: number; limits: Limits; callbacks?: [task: string, onDead: Template | null][] };
+/** `taskAttempts` is the fewest attempts that any task of the queue has. A plain queue lacks it. `app` is the name of the App. */
+export type Source = { name: string; app?: string; path: string; attempts?: number; taskAttempts?: number; limits: Limits; callbacks?: [task: string, onDead: Template | null][] };
 
 export interface Runner {
   /** The number of jobs that it can run at once now. */
@@ -132,6 +133,8 @@ export class Worker {
   /** Whether a probe or systemd looks at `outage`. */
   isWatched = false;
   logsJobs = false;
+  /** Is called when a request succeeds after an outage. */
+  onRecovery?: () => void;
   readonly ends = { succeeded: 0, failed: 0, snoozed: 0 };
   readonly options;
   readonly #stopper = new AbortController();
@@ -145,6 +148,7 @@ export class Worker {
   readonly #limited = new Set<Source>(); // the queues that have a concurrency
   readonly #doubtful: [HeldJob, Outcome][] = []; // failures that wait for a signal until #doubtEnd
   #doubtEnd = -Infinity;
+  readonly #otherApps = new Set<string>();
   #keeper?: Keeper;
   #suspect?: { job: HeldJob; isParked: boolean };
   #isStopping = false;
@@ -314,13 +318,22 @@ export class Worker {
       if ("lost" in event) this.#lose(event.path, new Set(event.lost));
       else if ("cancelled" in event) this.#cancel(event.path, new Set(event.cancelled));
       else if ("warning" in event) this.#warn(event.warning);
-      else this.outage = event.outage;
+      else this.#setOutage(event.outage);
     };
     if (blocked === undefined) return new LeaseKeeper(options, notify);
     return keeperInThread(options, notify).catch((error: unknown) => {
       log(`Cannot start a thread, so handlers that block the event loop can lose their leases. If drmq is bundled, make it external. ${error}`);
       return new LeaseKeeper(options, notify);
     });
+  }
+
+  get #isCutOff(): boolean {
+    return this.outage !== undefined && this.outage !== CONNECTING;
+  }
+
+  #setOutage(outage: string | undefined): void {
+    if (this.#isCutOff && !outage) this.onRecovery?.();
+    this.outage = outage;
   }
 
   readonly #onSignal = (): void => {
@@ -457,7 +470,7 @@ export class Worker {
       if (isFurther) this.#requested += count;
       try {
         const begin = performance.now();
-        const isBrief = isFurther || (this.isWatched && this.outage); // a long poll would not show that the worker is ready
+        const isBrief = isFurther || this.#isCutOff || (this.isWatched && this.outage); // a long poll would not show that the cluster is back
         const reply: Received = await keeper.receive(source.path, { ...request, max_messages: count, ...(isBrief && { wait_ms: 0 }) });
         // Only a full response to a request for several jobs is unlikely to have waited for them.
         hasBacklog = count > 1 && reply.messages.length === count;
@@ -507,12 +520,22 @@ export class Worker {
     return this.#ranAlone < Math.max(ALONE_JOBS, 2 * this.runner.capacity) || attempt >= Math.min(job.source.attempts ?? 3, SPARE_ATTEMPTS + 1);
   }
 
+  #warnOfOtherApp({ name, app, taskAttempts }: Source, { headers }: Message): void {
+    const other = headers[APP_HEADER];
+    if (typeof other !== "string" || other === app || !taskAttempts || !(SCHEDULE_HEADER in headers)) return;
+    if (this.#otherApps.has(other) || this.#otherApps.size === OTHER_APPS_MAX) return;
+    this.#otherApps.add(other);
+    this.options.log(`This worker of ${app ? `App "${app}"` : "an App without a name"} has received a job from a schedule of App ${encode(other.slice(0, 64))}, ` +
+      `because both use queue ${name}. Give each its own queue, with new App({ queue: NAME })`);
+  }
+
   #accept(source: Source, { messages, paused, warning, limited = !!source.limits.queue_concurrency }: Received): void {
     const now = performance.now();
     if (messages.length > 0) this.#limited[limited ? "add" : "delete"](source);
     for (const message of messages) {
       const job = new HeldJob(message, source, now);
       this.#held.add(job);
+      this.#warnOfOtherApp(source, message);
       if (message.crashed && !this.#suspect && !this.#isStopping && this.#mustRunAlone(job)) {
         this.#suspect = { job, isParked: true };
         this.#keeper?.cancel();
