@@ -1,7 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The outbox of the Node library in the transactions of Prisma, Drizzle, Kysely, Sequelize and postgres.js.
+# The outbox of the Node library in the transactions of Prisma, Drizzle, Kysely, Sequelize, TypeORM, pg-promise and postgres.js.
 
 load ../clients/clients
 load postgres
@@ -13,7 +13,7 @@ stop_all() { :; }
 @test "a job exists exactly if the library's transaction commits" {
         install_node
         ln -s "$root/build/interop/orms/node_modules" ..
-        cp "$BATS_TEST_DIRNAME"/orms/{schema.prisma,orms.test.mts} .
+        cp "$BATS_TEST_DIRNAME"/orms/{schema.prisma,orms.test.mts} "$root/docs/jobs/node.md" .
         echo '{"type": "module"}' >package.json
         # This turns off Prisma's telemetry, and its download of the engine that only migrations use.
         HOME=$app CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/false timeout "$limit" ../node_modules/.bin/prisma generate --no-hints

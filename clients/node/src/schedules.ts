@@ -7,6 +7,7 @@ import { type Address, backoff } from "./gateway.js";
 import { APP_HEADER, encode, milliseconds } from "./values.js";
 
 const NAME_MAX = 249;
+const CHECK_MS = 60_000;
 const PRUNE = "run the worker's command with --prune-schedules";
 
 type Log = (message: string) => void;
@@ -41,11 +42,14 @@ const list = async (client: Client) => (await client.request<{ schedules: Stored
 /**
  * Declares the schedules of a worker's queues in the background. It waits through an outage, and only logs errors.
  * Returns the function to call after each later outage, from which the cluster may have returned without its data.
+ * It also checks now and then, because the gateway hides a short outage of the brokers.
  */
 export function declareSchedules(schedules: Schedules, address: Address, sources: { name: string }[], signal: AbortSignal, log: Log): () => void {
   let declared: string[] = [];
   let missing: string[] = [];
   let isCheckDue = false;
+  let lastError = "";
+  const complain = (text: string) => void (text !== lastError && log((lastError = text)));
 
   async function persist(verb: string, action: (client: Client) => Promise<void>): Promise<void> {
     for (let failures = 0; !signal.aborted; await backoff(failures++, signal)) {
@@ -54,8 +58,8 @@ export function declareSchedules(schedules: Schedules, address: Address, sources
         for (const { name } of sources) client.served.add(name);
         return await action(client);
       } catch (error) {
-        if (!isRetriable(error)) return log(`Cannot ${verb} the schedules: ${error}`);
-        if (failures === 0) log(`Cannot ${verb} the schedules yet, and will try again: ${error}`);
+        if (!isRetriable(error)) return complain(`Cannot ${verb} the schedules: ${error}`);
+        if (failures === 0) complain(`Cannot ${verb} the schedules yet, and will try again: ${error}`);
       }
     }
   }
@@ -72,7 +76,7 @@ export function declareSchedules(schedules: Schedules, address: Address, sources
   }
 
   let work = schedules.app ? persist("declare", declare) : Promise.resolve();
-  return () => {
+  const checkSoon = () => {
     if (isCheckDue) return;
     isCheckDue = true;
     work = work.then(() => {
@@ -80,6 +84,8 @@ export function declareSchedules(schedules: Schedules, address: Address, sources
       return declared.length > 0 ? persist("check", check) : undefined;
     });
   };
+  const timer = setInterval(() => (signal.aborted ? clearInterval(timer) : checkSoon()), CHECK_MS).unref();
+  return checkSoon;
 }
 
 /** Returns the names of those that failed. Workers never prune, because they may be older than a schedule. */

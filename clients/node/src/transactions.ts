@@ -17,7 +17,7 @@ export type Transaction = Methods<"$executeRawUnsafe"> | Methods<"execute" | "to
 type Call = (...args: unknown[]) => Promise<Record<string, unknown>[]>;
 type Template = (texts: string[], ...values: string[]) => { affectedCount(): { build(): unknown } };
 type PgClient = { connection?: EventEmitter };
-type Handle = Record<"$executeRawUnsafe" | "$connect" | "execute" | "rollback" | "executeQuery" | "afterCommit" | "authenticate" | "unsafe" | "savepoint" | "release" | "query" | "toSql" | "close", Call> &
+type Handle = Record<"$executeRawUnsafe" | "$connect" | "execute" | "rollback" | "executeQuery" | "afterCommit" | "authenticate" | "unsafe" | "savepoint" | "release" | "query" | "toSql" | "close" | "executePrepared", Call> &
   { raw?: { sql?: Template }; isTransaction?: boolean; sequelize: { query: Call }; session?: { client?: PgClient }; connection?: PgClient };
 
 export interface Session {
@@ -25,8 +25,8 @@ export interface Session {
   execute(sql: string, values: string[]): Promise<unknown>;
   /** The protocol connection of pg, if the library exposes it. */
   wire?: EventEmitter;
-  /** The library rejects a statement once its transaction has ended. */
-  isGuarded?: boolean;
+  /** It also runs statements outside a transaction. The other sessions reject them once their transaction has ended. */
+  canAutocommit?: boolean;
 }
 
 const statuses = new WeakMap<EventEmitter, string>();
@@ -42,8 +42,8 @@ function wireOf(client?: PgClient): EventEmitter | undefined {
 }
 
 /** Whether the insert that the session has just run was outside a transaction. In one, it would have caused an id to be assigned. */
-export async function hasCommitted({ execute, wire, isGuarded }: Session): Promise<boolean> {
-  if (isGuarded) return false;
+export async function hasCommitted({ execute, wire, canAutocommit }: Session): Promise<boolean> {
+  if (!canAutocommit) return false;
   if (wire && statuses.get(wire)) return statuses.get(wire) === "I";
   try {
     const result = Object(await execute("SELECT 1 AS committed WHERE pg_current_xact_id_if_assigned() IS NULL", []));
@@ -63,29 +63,28 @@ export function sessionOf(connection: Connection | Transaction): Session {
   const has = (method: keyof Handle) => typeof handle[method] === "function";
   if (has("authenticate")) rejectPool("Sequelize", "sequelize.transaction()");
   const template = has("toSql") && has("execute") && handle.raw?.sql;
-  if (template) {
-    if (has("close")) rejectPool("Prisma", "db.transaction(async (tx) => ...)");
-    // Each statement uses its parameters once, and in order.
-    return { execute: (sql, values) => handle.execute(template(sql.split(/\$\d+/), ...values).affectedCount().build()) };
-  }
+  if (has("close") && (template || has("executePrepared"))) rejectPool("Prisma", "db.transaction(async (tx) => ...)");
+  // Each statement uses its parameters once, and in order.
+  if (template) return { execute: (sql, values) => handle.execute(template(sql.split(/\$\d+/), ...values).affectedCount().build()), canAutocommit: true };
   // This comes before the rest, because an application's own adapter may also have methods with the names below.
-  if (has("query") && !("idleCount" in handle)) return { execute: (sql, values) => handle.query(sql, values), wire: wireOf(handle as PgClient) };
+  if (has("query") && !("idleCount" in handle)) return { execute: (sql, values) => handle.query(sql, values), wire: wireOf(handle as PgClient), canAutocommit: true };
   if (has("$executeRawUnsafe")) {
     if (has("$connect")) rejectPool("Prisma", "prisma.$transaction(async (tx) => ...)");
-    return { execute: (sql, values) => handle.$executeRawUnsafe(sql, ...values), isGuarded: true };
+    return { execute: (sql, values) => handle.$executeRawUnsafe(sql, ...values) };
   }
   if (has("execute") && handle.session) {
     if (!has("rollback")) rejectPool("Drizzle", "db.transaction()");
-    return { execute: (sql, params) => handle.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }), wire: wireOf(handle.session.client) };
+    const wire = wireOf(handle.session.client);
+    return { execute: (sql, params) => handle.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }), wire, canAutocommit: !!wire };
   }
   if (has("executeQuery")) {
     if (!handle.isTransaction) rejectPool("Kysely", "db.transaction().execute()");
     return { execute: (sql, parameters) => handle.executeQuery({ sql, parameters, query: { kind: "RawNode", sqlFragments: [sql], parameters: [] }, queryId: { queryId: "drmq" } }) };
   }
-  if (has("afterCommit")) return { execute: (sql, bind) => handle.sequelize.query(sql, { bind, transaction: handle }), wire: handle.connection?.connection, isGuarded: true };
+  if (has("afterCommit")) return { execute: (sql, bind) => handle.sequelize.query(sql, { bind, transaction: handle }), wire: handle.connection?.connection };
   if (has("unsafe")) {
     if (!has("savepoint") && !has("release")) rejectPool("postgres.js", "sql.begin()");
-    return { execute: (sql, values) => handle.unsafe(sql, values) };
+    return { execute: (sql, values) => handle.unsafe(sql, values), canAutocommit: !has("savepoint") };
   }
   throw new TypeError("connection must be a client of pg, such as that of pool.connect(), or a transaction of Prisma, Drizzle, Kysely, Sequelize, TypeORM, pg-promise or postgres.js");
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { App, type BatchSummary, JobFailed, Queue, Snooze } from "drmq";
+import { App, type BatchSummary, JobFailed, Queue, Snooze, currentJob } from "drmq";
 import { startCapture } from "drmq/testing";
 
 const app = new App({ queues: ["bulk"] });
@@ -77,6 +77,39 @@ test("a hook around a job can fail it or snooze it", async (t) => {
     await assert.rejects(capture.run({ limit: 5 }), text);
   }
   assert.equal(capture.jobs.length, 4);
+});
+
+test("a running job has a status, and its outcome is discarded if it is cancelled", async (t) => {
+  const [capture, own] = [start(t), new App()];
+  const task = own.task("t", { keepResult: "1h" }, async (): Promise<void> => {
+    const job = currentJob();
+    if (job.attempt === 1) throw new Error("first");
+    job.progress({ done: 1 });
+    const { state, attempt, progress, error } = await sent.status();
+    seen.push(state, attempt, progress, /first/.test(String(error)), await sent.cancel(), job.signal.aborted);
+    note.chain("never");
+  });
+  const [sent, seen] = [await task.send(), [] as unknown[]];
+  await assert.rejects(sent.result(), /runs no jobs before run/);
+  assert.deepEqual((await capture.run({ retry: true })).map((job) => job.task), ["t", "t"]);
+  assert.deepEqual(seen, ["running", 2, { done: 1 }, true, true, true]);
+  assert.deepEqual([(await sent.info()).state, capture.errors], ["cancelled", []]);
+});
+
+test("a batch and a job in the outbox can be cancelled", async (t) => {
+  const capture = start(t);
+  const row = await new App({ outbox: { idleCount: 0 } as never }).declare("row").options({ connection: {} as never }).send();
+  assert.deepEqual([(await row.status()).state, await row.cancel(), (await row.status()).state], ["ready", true, "cancelled"]);
+  const batch = await note.batch([1, 2], { onFailure: note });
+  await assert.rejects(batch.wait(), /runs no jobs before run/);
+  assert.deepEqual([(await batch.status()).pending, await batch.cancel(), (await batch.wait()).failed], [2, 2, 2]);
+  assert.deepEqual((await capture.run()).map((job) => job.how), ["onFailure"]);
+});
+
+test("the App's queue is the default for its tasks", () => {
+  const own = new App({ queue: "shop" });
+  assert.deepEqual([own.task("a", () => {}), own.declare("b"), own.declare("c", { queue: "mail" }), note].map((task) => task.queue), ["shop", "shop", "mail", "tasks"]);
+  for (const queue of ["", "a b", 1, null]) assert.throws(() => new App({ queue: queue as never }), /queue's name/);
 });
 
 test("wrong definitions fail at once", () => {

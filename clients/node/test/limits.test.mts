@@ -1,5 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { once } from "node:events";
+import { createServer, get } from "node:http";
+import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { App, Queue, SoftTimeout, currentJob } from "drmq";
@@ -25,6 +29,37 @@ test("a soft timeout aborts the signal, and the handler's outcome counts", async
     await assert.rejects((await slow.send(false)).result({ timeout: "60s" }), /SoftTimeout: The job exceeded/);
     assert.equal(await (await slow.send(true)).result({ timeout: "60s" }), 2);
     assert.equal(signals[0].aborted, false);
+  });
+});
+
+test("a soft timeout ends a request of fetch or node:http", async (t) => {
+  const server = createServer(() => {}).listen(0, "127.0.0.1");
+  t.after(() => server.close().closeAllConnections());
+  await once(server, "listening");
+  const [app, url] = [new App({ queue: "requests" }), `http://127.0.0.1:${(server.address() as AddressInfo).port}`];
+  const task = app.task("get", { softTimeout: "100ms", attempts: 1, keepResult: "1h" }, (isFetch: boolean) => {
+    const { signal } = currentJob();
+    return isFetch ? fetch(url, { signal }) : once(get(url, { signal }), "response");
+  });
+  await working((signal) => app.work({ signal, log() {} }), async () => {
+    for (const isFetch of [true, false]) await assert.rejects((await task.send(isFetch)).result({ timeout: "60s" }), /failed: SoftTimeout/);
+    await until(async () => (await app.counts()).dead === 2 && (await app.failed()).length === 2);
+  });
+});
+
+test("a worker that has seen no outage also notices a missing schedule", async (t) => {
+  const [app, lines, real] = [new App({ name: "shop", queue: "yearly" }), [] as string[], setInterval];
+  const task = app.task("report", { cron: "0 3 1 1 *" }, () => {});
+  t.mock.method(globalThis, "setInterval", (call: () => void, ms: number) => real(call, Math.min(ms, 100)));
+  await working((signal) => app.work({ signal, log: (line) => lines.push(line) }), () =>
+    until(() => task.unschedule("shop.report").then(() => lines.some((line) => line.includes("shop.report is missing")))));
+});
+
+test("a store that a plain handler enters ends with its job", async () => {
+  const [queue, tenant] = [new Queue<string | null, unknown>("tenants"), new AsyncLocalStorage<string>()];
+  const sent = await queue.sendMany(Array.from({ length: 40 }, (_, i) => ({ data: i % 2 ? null : "anna", keepResult: "1h" })));
+  await working((signal) => queue.work(({ data }) => (data ? tenant.enterWith(data) : tenant.getStore()), { signal }), async () => {
+    for (const job of sent) assert.equal(await job.result({ timeout: "60s" }), null);
   });
 });
 
