@@ -12,6 +12,12 @@ load clients
         done
 }
 
+@test "soft_timeout ends queries and HTTP requests" {
+        install_python "$built"/drmq-*.whl
+        cd "$app"
+        PYTHONDONTWRITEBYTECODE=1 run_pytest -p no:cacheprovider "$BATS_TEST_DIRNAME/outbox/test_slow_calls.py"
+}
+
 block() { # LANGUAGE N
         awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "$root/docs/tasks.md"
 }

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Named tasks. The job of a task is {"task": NAME, "args": [...], "kwargs": {...}}."""
 
+import asyncio
 import contextlib
 import copy
 import functools
@@ -20,16 +21,17 @@ from . import _batch, _hooks, _loop, _orm, _outbox, _sqlalchemy, _threads, _trac
 from ._batch import STARTER, Batch, OutboxBatch
 from ._codec import Codec
 from ._dead import DeadJob, OnDead
+from ._dsn import Dsn
 from ._errors import Error, GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry, Snooze
 from ._forwarder import Forwarder
 from ._job import Backoff, Job, Policy, UnknownTask, current, current_job
 from ._leases import Source
 from ._log import log
 from ._models import InvalidValue, Parameters, Typed
-from ._outbox_table import connector
+from ._outbox_table import Connector
 from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
 from ._schedules import Schedules
-from ._signature import signature_of, suits_decorator
+from ._signature import left_to_decorator, signature_of
 from ._soft_timeout import limited
 from ._values import KEEP_MS_MAX, SUMMARY_HEADER, Duration, Id, Limits, Rate, as_text, encode, limits_of, milliseconds
 from ._worker import Worker
@@ -232,7 +234,7 @@ class Task(Generic[P, R]):
         return self._send([self._data(args, kwargs)])[0]
 
     async def send_async(self, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
-        """Like `send`. Cancelling it ends the retries, but a request that is under way may still store the job."""
+        """Like `send`. Cancelling it ends the retries, but its first attempt may still store the job."""
         connection = self._options.get("connection")
         if _outbox.is_async(connection) and not any(map(inspect.iscoroutinefunction, self.app._before_send)):
             sent, statements = self._rows([self._data(args, kwargs)])
@@ -276,6 +278,8 @@ class Task(Generic[P, R]):
         """Sends one job for each item, all or none. When all have ended, one of the two tasks is sent once."""
         task = cast(Task[..., R], self)
         queue = task.app.queue(task.queue)
+        if id is not None:
+            task._check_shared_ids()
         if (connection := task._connection()) is None or Capturing.gateway:
             summary = _batch.start(queue, task._upload(items, then, on_failure, {}), task._own_id(id))
             return Batch(queue, summary, task._result.unpack)
@@ -351,8 +355,22 @@ class Task(Generic[P, R]):
         try:
             self._signature.bind(*args, **kwargs)
         except TypeError as error:
-            if not suits_decorator(self.function, args, kwargs):
+            if (missing := left_to_decorator(self.function, args, kwargs)) is None:
                 raise TypeError(f"Wrong arguments for task {self.name}: {error}") from None
+            if missing and self.app._is_first(f"arguments of {self.name}"):
+                text = "Task %s gets no value for %s. Its jobs will fail, unless a decorator supplies what is missing"
+                log.warning(text, self.name, ", ".join(map(repr, missing)))
+
+    def _check_shared_ids(self) -> None:
+        if self.app._ids_per_task is not None or self.name == STARTER or "ids" in self.app._warned:
+            return
+        is_diverted = self.queue != self.app.tasks.get(self.name, self).queue  # to a queue that all tasks share
+        others = (one for one in list(self.app.tasks.values()) if is_diverted or one.queue == self.queue)
+        if (other := next((one for one in others if one.name != self.name), None)) and self.app._is_first("ids"):
+            log.warning(
+                "Tasks %s and %s share the ids of queue %s, so a job is dropped if the other task has used its id. Set "
+                "the App's option ids_per_task to True, or to False to confirm this", self.name, other.name, self.queue,
+            )
 
     def _data(self, args: Sequence[Any], kwargs: dict[str, Any], before: Sequence[None] = ()) -> dict[str, Any]:
         args, kwargs = [*args, *self._bound[0]], kwargs | self._bound[1]
@@ -422,9 +440,15 @@ class Task(Generic[P, R]):
     def _send_options(self) -> dict[str, Any]:
         if Capturing.gateway:
             Capturing.gateway._apps[self.name] = self.app
+        if "id" in self._options:
+            self._check_shared_ids()
         headers = dict(self._options.get("headers", {}))
-        for hook in self.app._before_send:
-            _loop.finish_in_sender(self._call_hook(functools.partial(hook, self.name, headers)))
+        try:
+            for hook in self.app._before_send:
+                _loop.finish_in_sender(self._call_hook(functools.partial(hook, self.name, headers)))
+        except asyncio.CancelledError:
+            log.warning("Task %s was not sent, because the send was cancelled during a before_send hook", self.name)
+            raise
         return {name: value for name, value in self._options.items() if name != "connection"} | {"headers": headers}
 
     def _send(self, jobs: list[dict[str, Any]]) -> list[SentTask[R]]:
@@ -494,8 +518,9 @@ def name_of(function: Callable[..., Any]) -> str:
 class App:
     """A set of tasks. The arguments are those of `Queue`; the environment is read at the first use.
 
+    `queue` is the default for its tasks. Give each app in a cluster its own, or their workers run each other's jobs.
     With `ids_per_task`, each id is stored as TASK:ID, so that different tasks can use the same one.
-    `outbox` is the connection string of a PostgreSQL database whose table drmq_outbox the workers forward.
+    `outbox` is the connection string or SQLAlchemy URL of a PostgreSQL database. Workers forward its table drmq_outbox.
     With `convert_dicts=False`, a value that was sent as a dict stays one, even if it is annotated as a model.
     `name` marks the schedules of its tasks. Workers serve `queues` for all tasks, which select one with `options`.
 
@@ -509,14 +534,17 @@ class App:
     def __init__(
         self, *, url: str | Sequence[str] | None = None, token: str | None = None, group: str | None = None,
         timeout: Duration = 30, ca: str | None = None, token_file: str | os.PathLike[str] | None = None,
-        ids_per_task: bool = False, outbox: str | None = None, convert_dicts: bool | None = None,
-        name: str | None = None, queues: Iterable[str] = (),
+        ids_per_task: bool | None = None, outbox: object = None, convert_dicts: bool | None = None,
+        name: str | None = None, queues: Iterable[str] = (), queue: str = "tasks",
     ) -> None:
-        self._shared_queues = list(queues)
+        if not isinstance(queue, str) or not _outbox.is_queue_name(queue):
+            raise ValueError(f"{_outbox.NAME_RULE}, unlike {queue!r}")
+        self._default_queue, self._shared_queues, self._warned = queue, list(queues), set[str]()
         if isinstance(queues, str) or not all(map(_outbox.is_queue_name, self._shared_queues)):
             raise ValueError(f"queues must be a list of names of queues, not {queues!r}")
         self.name, self._schedules, self._process_hooks = name, Schedules(name, group), _hooks.ProcessHooks()
-        self._outbox = None if outbox is None else connector(outbox)
+        self._dsn = None if outbox is None or outbox is False else Dsn(outbox)
+        self._outbox: Connector | None = self._dsn.connect if self._dsn else None
         self._ids_per_task = ids_per_task
         self.tasks: dict[str, Task[..., Any]] = {}
         self._settings: dict[str, Any] = dict(
@@ -541,7 +569,7 @@ class App:
 
     @overload
     def task(
-        self, /, *, name: str | None = None, queue: str = "tasks", timeout: Duration | None = TIMEOUT,
+        self, /, *, name: str | None = None, queue: str | None = None, timeout: Duration | None = TIMEOUT,
         attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
         delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
         priority: int = 0, expires: Duration | None = None, soft_timeout: Duration | None = None,
@@ -550,7 +578,7 @@ class App:
     ) -> Decorator: ...
 
     def task(
-        self, function: Callable[..., Any] | None = None, /, *, name: str | None = None, queue: str = "tasks",
+        self, function: Callable[..., Any] | None = None, /, *, name: str | None = None, queue: str | None = None,
         timeout: Duration | None = TIMEOUT, attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
         delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
         priority: int = 0, expires: Duration | None = None, soft_timeout: Duration | None = None,
@@ -564,7 +592,7 @@ class App:
         Args:
             name: The name that is stored in the jobs. The default is MODULE.FUNCTION, so set it before you move the
                 function.
-            queue: The queue to which the jobs are sent.
+            queue: The queue to which the jobs are sent. The default is the app's.
             timeout: An attempt fails after this time. The default is 30 minutes, and None means no limit.
             attempts: The job becomes a dead letter after this many failures. The default is 35, which take about a day.
             backoff: A constant delay between attempts, or the first and the longest of delays that double. The default
@@ -583,10 +611,11 @@ class App:
         policy = Policy.parse(attempts, backoff, timeout, delays, soft_timeout)
         message_of(NewJob(None, keep_result=keep_result, expires=expires))
         timing = self._schedules.timing(cron, zone, every, no_overlap)
+        topic = self._default_queue if queue is None else queue
 
         def register(function: Callable[..., Any]) -> Task[..., Any]:
             options = {"keep_result": keep_result, "priority": priority, "expires": expires}
-            task: Task[..., Any] = Task(self, function, name or name_of(function), queue, policy, options)
+            task: Task[..., Any] = Task(self, function, name or name_of(function), topic, policy, options)
             if (other := self.tasks.get(task.name)) and name_of(other.function) != name_of(function):
                 raise ValueError(f"The task name {task.name!r} is already used by {name_of(other.function)}")
             if on_dead is not None:
@@ -596,7 +625,7 @@ class App:
                     task._check_arguments((), {})
                 except TypeError as error:
                     raise TypeError(f"A scheduled task is called without arguments. {error}") from None
-                self._schedules.add(task.name, queue, options | timing)
+                self._schedules.add(task.name, topic, options | timing)
             self.tasks[task.name] = task
             return task
 
@@ -669,7 +698,7 @@ class App:
 
     def ping(self) -> bool:
         """Returns True if a gateway accepts the token and can serve requests. Otherwise it raises GatewayError."""
-        return self.queue("tasks").ping()
+        return self.queue(self._default_queue).ping()
 
     def worker(
         self, *queues: str, concurrency: int = 1, lease: Duration = 30, prefetch: int = 8000,
@@ -680,6 +709,8 @@ class App:
         Each thread has its own event loop. With `shared_loop`, or if the app has hooks for processes, all use one,
         which in `run_async` is the caller's.
         """
+        if self._dsn:
+            self._dsn.check()
         for name in queues or {name for task in self.tasks.values() for name in self._queues_of(task)}:
             if name in self._known_queues():
                 self.queue(name)._serve()  # a send can come before the worker's thread has started
@@ -689,6 +720,11 @@ class App:
         worker._schedules, worker._process_hooks = self._schedules, self._process_hooks
         worker._shares_loop = shared_loop
         return worker
+
+    def _is_first(self, warning: str) -> bool:
+        is_first = warning not in self._warned
+        self._warned.add(warning)
+        return is_first
 
     def _queues_of(self, task: Task[..., Any]) -> list[str]:
         return [task.queue, *self._shared_queues]
@@ -722,7 +758,8 @@ class App:
         return [
             replace(
                 sent, id=f"id:{id if job.id is None else job.id}", _is_id_chosen=job.id is not None,
-                _was_in_outbox=not Capturing.gateway, _has_row=functools.partial(_outbox.has_row, self._outbox, id),
+                _was_in_outbox=not Capturing.gateway,
+                _has_row=None if Capturing.gateway else functools.partial(_outbox.has_row, self._outbox, id),
                 _replaces=job.id if job.replace else None,
             ) for job, id in zip(jobs, ids, strict=True)
         ]
@@ -779,6 +816,12 @@ class App:
         return self._find(name)
 
     def _run(self, job: Job) -> None:
+        if self._before_job or self._around_job or len(self._after_job) > 1:
+            _hooks.isolate(self._run_with_hooks, job)
+        else:
+            self._run_with_hooks(job)
+
+    def _run_with_hooks(self, job: Job) -> None:
         job._policy, job._url_of = self._policy, self._url_of
         data = job._begin().data
         name = data.get("task") if isinstance(data, dict) else None
@@ -813,14 +856,13 @@ class App:
             summary = json.loads(job.headers[SUMMARY_HEADER])
             args.insert(0, Batch(self.queue(summary["queue"]), summary, task._parameters.batch.unpack))
         handler = limited(task.function, task._policy.soft_timeout_ms)
-        if self._around_job:
+        if job._handler_variables is not None:  # the app has hooks
             return _hooks.run_around(self._around_job, job, functools.partial(handler, *args, **kwargs))
         return _loop.finish_handler(handler(*args, **kwargs), job)
 
 
 class TaskWorker(Worker):
     _forwarder: Forwarder | None
-    _schedules: Schedules
     _process_hooks: _hooks.ProcessHooks
     _shares_loop: bool
 
@@ -835,7 +877,6 @@ class TaskWorker(Worker):
 
     def _hold_leases(self, stall_seconds: float) -> None:
         self._process_hooks.start()
-        self._spawn(self._schedules.declare, self._source, self._stopping)
         thread = self._spawn(self._forwarder.run, self._stopping) if self._forwarder else None
         super()._hold_leases(stall_seconds)
         if thread:

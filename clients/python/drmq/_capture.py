@@ -7,16 +7,16 @@ import importlib
 import inspect
 import json
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
-from urllib.parse import unquote
+from urllib.parse import parse_qsl, unquote
 
 from . import _loop, _threads
 from ._app import App, Task
 from ._backlog import Backlog, Entry
 from ._batch import Batch
-from ._errors import Error, GatewayError, JobFailed, PermanentFailure, Snooze
+from ._errors import Error, GatewayError, JobFailed, JobNotFound, PermanentFailure, Snooze
 from ._job import Job, TaskJob, current
 from ._queue import Capturing, Queue
 from ._reason import headline
@@ -46,6 +46,10 @@ class CapturedJob:
     kwargs: dict[str, Any]
     data: Any
     options: dict[str, Any]
+
+
+class NotRun(GatewayError, JobNotFound):
+    """A wait for a job would never end, because nothing runs it meanwhile."""
 
 
 class EndedBatch(Batch[T]):
@@ -133,14 +137,19 @@ class Capture:
 
     def _attempt(self, app: App, entry: Entry, retry: bool) -> None:
         token = current.set(job := CapturingJob(entry.job.queue, entry.message()))
+        entry.running = job
         try:
-            app._run(job)
+            try:
+                app._run(job)
+            except (Exception, asyncio.CancelledError):
+                if not job.cancelled:
+                    raise
         except Snooze:
             entry.snoozes += 1
             self._backlog.waiting.append(entry)
         except Exception as error:
             if retry and not isinstance(error, PermanentFailure) and entry.attempt < (job._policy.attempts or 1):
-                entry.attempt += 1
+                entry.attempt, entry.error = entry.attempt + 1, headline(error)
                 self._backlog.waiting.append(entry)
                 return
             self.errors.append(error)
@@ -149,10 +158,11 @@ class Capture:
             if not retry:
                 raise
         else:
-            self._record_follow_ups(job)
-            self._backlog.succeed(entry, job._result)
+            if not job.cancelled:
+                self._record_follow_ups(job)
+                self._backlog.succeed(entry, job._result)
         finally:
-            job._is_finished = True
+            job._is_finished, entry.running = True, None
             current.reset(token)
 
     def _notice_clear(self) -> None:
@@ -160,7 +170,7 @@ class Capture:
         if not self.jobs:
             self._backlog = Backlog()
 
-    def record(self, how: str, queue: str, messages: Iterable[dict[str, Any]]) -> list[Entry]:
+    def record(self, how: str, queue: str, messages: Iterable[dict[str, Any]], rows: Sequence[str] = ()) -> list[Entry]:
         """:meta private:"""
         self._notice_clear()
         entries = []
@@ -174,8 +184,8 @@ class Capture:
             options = {key: value for key, value in message.items() if key not in ("value", "topic")}
             self.jobs.append(CapturedJob(how, message.get("topic", queue), name, args, kwargs, data, options))
             entries.append(Entry(self.jobs[-1], len(self.jobs) - 1))
-            if how not in ("schedule", "batch", "then", "on_failure") and isinstance(name, str):
-                self._backlog.add(entries[-1])
+            if how not in ("schedule", "batch", "then", "on_failure"):
+                self._backlog.add(entries[-1], rows[len(entries) - 1] if rows else None)
         return entries
 
     def _record_follow_ups(self, job: Job) -> None:
@@ -209,13 +219,16 @@ class Capture:
             return {"part": len(self._parts) - 1}
         if (method, route) == ("POST", "batches"):
             return {"batch": f"0:{first}", "total": self._record_batch(queue, request)}
-        if response := self._backlog.response(route):
-            return response
+        query = dict(parse_qsl(path.partition("?")[2]))
+        if response := self._backlog.response(queue, route, query, request):
+            if "wait_ms" not in query or response["state"] not in ("pending", "running"):
+                return response
         if method == "PUT":
             self.record("schedule", queue, [request | {"name": unquote(path.rpartition("/")[2])}])
         elif route:  # Django's back end recognizes a cluster with job ids by this field
             text = "A Capture runs no jobs before run(), and then has only their results. Use a TemporaryNode for more"
-            raise GatewayError(text, 404, {"complete_ms": 0})
+            text = "The Capture has not recorded it" if route == "jobs/find" else text
+            raise (NotRun if response else GatewayError)(text, 404, {"complete_ms": 0})
         return {}
 
     def call(self, task: Task[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:

@@ -204,6 +204,8 @@ def main(fd: int, board_fd: int, index: int, times_fd: int) -> None:
         target, queues, max_memory, concurrency = parent.connection.recv()
         try:
             app = load(target)
+            if app._dsn:
+                app._dsn.check()
             gateway, *source = app._source(queues)
             app._process_hooks.start()
         except BaseException as error:

@@ -2,9 +2,12 @@
 """The command line of drmq-tasks."""
 
 import argparse
+import contextlib
+import math
 import os
 import re
 import sys
+from pathlib import Path
 
 from . import _outbox_command
 from ._child import load
@@ -40,6 +43,21 @@ def address(text: str) -> tuple[str, int]:
     return match[1] or match[2] or "", int(match[3])
 
 
+def cpu_quota() -> float:
+    """Returns the CPUs that this process's control groups allow. A container may see its own group as the root."""
+    quota, paths = math.inf, [Path()]
+    with contextlib.suppress(OSError, ValueError):
+        memberships = Path("/proc/self/cgroup").read_text()
+        paths += map(Path, re.findall(r"(?m)^\d+:(?:(?:.*,)?cpu(?:,.*)?)?:/(.*)", memberships))
+    for group in {group for path in paths for group in (path, *path.parents)}:
+        for root, names in (".", ["cpu.max"]), ("cpu", ["cpu.cfs_quota_us", "cpu.cfs_period_us"]):  # versions 2 and 1
+            with contextlib.suppress(OSError, ValueError):  # "max" and -1 mean no limit
+                text = " ".join(Path("/sys/fs/cgroup", root, group, name).read_text() for name in names)
+                allowed, period = map(int, text.split())
+                quota = min(quota, allowed / period) if allowed > 0 and period > 0 else quota
+    return quota
+
+
 def prune_schedules(target: str) -> int:
     sys.path.insert(0, os.getcwd())
     app = load(target)
@@ -61,7 +79,7 @@ def main() -> int:
     )
     option = parser.add_argument
     option("app", metavar="MODULE[:NAME]", help="the module that has the app and imports its tasks, or drmq.django")
-    option("--processes", metavar="N", type=count, default=cpus, help="the number of children (default: one per CPU)")
+    option("--processes", metavar="N", type=count, help="the number of children (default: one per CPU)")
     option(
         "--concurrency", metavar="N", type=count, default=1,
         help="jobs that each child runs at once: async tasks on one event loop, and others in threads (default: 1)",
@@ -88,7 +106,7 @@ def main() -> int:
     try:
         outbox = given.outbox and _outbox_command.parse(given.outbox)
         supervisor = (Supervisor if given.concurrency == 1 else SharingSupervisor)(
-            given.app, [name.strip() for name in given.queues.split(",") if name.strip()], given.processes,
+            given.app, [name.strip() for name in given.queues.split(",") if name.strip()], given.processes or cpus,
             given.max_jobs, given.max_memory, given.lease, given.prefetch, given.stop_timeout, given.concurrency,
         )
     except ValueError as error:
@@ -105,4 +123,7 @@ def main() -> int:
         return _outbox_command.run(given.app, "forward", [], health=health)
     log_to_stderr()
     health.log_port()
+    if not given.processes and (quota := cpu_quota()) <= cpus - 1:
+        text = "Starting %d processes, one for each CPU, although the CPU quota is %g. Choose a number with --processes"
+        log.warning(text, cpus, quota)
     return supervisor.run(health, given.log_jobs)

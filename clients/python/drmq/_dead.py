@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 class DeadJob:
     """The argument of an on_dead callback. Arguments that cannot be decoded appear as the JSON that was sent.
 
+    `args` and `kwargs` are empty if the job is too large to be passed on, which takes at least a megabyte.
+
     Attributes:
         task: The name of the task that has failed.
         args: The positional arguments, as the task gets them.

@@ -1,12 +1,45 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Finds and kills the programs that a child has started, also in other process groups and sessions."""
+"""Finds, kills and reaps the programs that a child has started, also in other process groups and sessions."""
 
 import contextlib
 import os
 import signal
+import subprocess
+import time
+import weakref
 from pathlib import Path
+from typing import Any
 
 KILL_ROUNDS = 20  # a program can start another just before it is killed
+
+children: "weakref.WeakValueDictionary[int, subprocess.Popen[bytes]]" = weakref.WeakValueDictionary()
+starting: set[object] = set()  # one item for each child that may exist, but is not listed yet
+
+
+def spawn(command: list[str], **options: Any) -> "subprocess.Popen[bytes]":
+    """Starts a child in a new session. `reap_orphans` leaves its status to the returned object."""
+    starting.add(mark := object())
+    try:
+        process = subprocess.Popen(command, start_new_session=True, **options)
+        children[process.pid] = process
+        return process
+    finally:
+        starting.discard(mark)
+
+
+def reap_orphans() -> None:
+    """For process 1, which inherits every program whose parent has ended. All of its own children come from `spawn`."""
+    while True:
+        try:
+            ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT)
+            if not ended or starting:
+                time.sleep(0.01)
+            elif not (child := children.get(ended.si_pid)) or child.returncode is not None:
+                os.waitpid(ended.si_pid, os.WNOHANG)
+            elif child.poll() is None:  # another thread is waiting for it
+                time.sleep(0.01)
+        except ChildProcessError:
+            time.sleep(0.1)
 
 
 def members(sessions: set[int]) -> set[int]:

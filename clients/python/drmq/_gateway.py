@@ -28,6 +28,7 @@ POLL_SECONDS = 20.0
 CONNECT_SECONDS = 3.0  # if there is another gateway to try
 SILENCE_SECONDS = 5  # likewise: how long its machine may leave packets unacknowledged
 RENEWAL_SECONDS = 60.0  # how long a token file may be late with its next token
+TOKEN = re.compile(r"drmq_[0-9a-f]{16}_\w+|eyJ[\w-]+\.[\w.-]+")  # given by mistake in place of its file's name
 
 Idle = list[tuple[http.client.HTTPConnection, int, float]]  # with the process id and the time of last use
 
@@ -71,7 +72,7 @@ class Login:
                 self._token = token
             except (OSError, ValueError) as error:
                 if not self._token:
-                    unreadable = GatewayError(f"Cannot read the token from {self._file}: {error}")
+                    unreadable = GatewayError(TOKEN.sub("***", f"Cannot read the token from {self._file}: {error}"))
                     unreadable.retriable = False
                     raise unreadable from None
         return self._token
@@ -112,10 +113,14 @@ class Endpoint:
     """One gateway. It is safe to use in several threads, and after a fork."""
 
     def __init__(self, url: str, ca: str | None, connect_seconds: float, headers: Mapping[str, str]) -> None:
-        self.url, self.connect_seconds = url, connect_seconds
-        self._parts = urlsplit(url)
-        if self._parts.scheme not in ("http", "https") or not self._parts.hostname or "@" in self._parts.netloc:
+        self.connect_seconds, is_valid = connect_seconds, False
+        with contextlib.suppress(ValueError):  # its message can quote a password
+            self._parts = parts = urlsplit(url)
+            is_valid = (parts.port or 0) >= 0 and parts.scheme in ("http", "https") and "@" not in parts.netloc
+        if not is_valid or not parts.hostname:
             raise ValueError("The URL must look like http://127.0.0.1:8080; pass a login as a token")
+        # For messages. A query may have a token, and a password with a slash ends in the path.
+        self.url = "the gateway" if "@" in url else re.split("[?#]", url)[0]
         self._headers = {"Content-Type": "application/json", **headers}
         self._tls = Trust(ca) if self._parts.scheme == "https" else None
         self._idle: Idle = []
@@ -224,7 +229,8 @@ class Gateway:
         """Repeats an idempotent request for `seconds`, and on every gateway. A long poll may take `wait` seconds."""
         deadline, failures = time.monotonic() + seconds, 0
         if call := this_thread.call:
-            pause(0)
+            if wait:  # a cancelled call still makes its first attempt, but starts no further long poll
+                pause(0)
             if outage := self._outage:  # the time in the pool's queue counts, or that queue would grow without limit
                 deadline -= call.queued_seconds
                 if call.queued_seconds > seconds + 1:

@@ -4,6 +4,7 @@
 import contextlib
 import inspect
 from collections.abc import Callable, Sequence
+from contextvars import copy_context
 from typing import Any
 
 from . import _loop
@@ -11,6 +12,7 @@ from ._job import Job
 from ._log import log
 
 Around = Callable[[Job], contextlib.AbstractContextManager[object]]
+UNSET = object()
 
 
 class AsyncAround:
@@ -35,10 +37,30 @@ def around(hook: Callable[[Job], Any]) -> Around:
     raise TypeError("An around_job hook must be a function that yields once, without @contextmanager")
 
 
+def isolate(run: Callable[[Job], None], job: Job) -> None:
+    """Undoes what the job's hooks set in context variables. Those that only its handler has set keep their values."""
+    context, job._handler_variables = copy_context(), {}
+    try:
+        context.run(run, job)
+    finally:
+        for name, (before, after) in job._handler_variables.items():
+            if name.get(UNSET) is before and context.get(name, UNSET) is after:
+                name.set(after)
+
+
+def run_handler(job: Job, handler: Callable[[], object]) -> object:
+    before = copy_context()
+    try:
+        return _loop.finish_handler(handler(), job)
+    finally:
+        changed = _loop.changes(before, copy_context())
+        job._handler_variables = {name: (before.get(name, UNSET), value) for name, value in changed.items()}
+
+
 def run_around(hooks: Sequence[Around], job: Job, handler: Callable[[], object]) -> object:
     """Returns the handler's result. A hook can replace the handler's exception, but cannot suppress it."""
     if not hooks:
-        return _loop.finish_handler(handler(), job)
+        return run_handler(job, handler)
     with hooks[0](job):
         try:
             return run_around(hooks[1:], job, handler)

@@ -144,6 +144,7 @@ class Job:
     _result = _follow_up = _progress = _sent_progress = ""  # as JSON for the gateway
     _chained: dict[str, list[str]] | None = None
     _async_task: "JobTask | None" = None  # if it has an async hook
+    _handler_variables: dict[contextvars.ContextVar[Any], tuple[Any, Any]] | None = None  # see _hooks.isolate
     _is_finished = _is_logged = _is_cancelled = False
     _is_excused = _is_isolated = False  # it ran in a shared process that ended; it must not share the next one
     _stop_time = math.inf  # when it was asked to stop

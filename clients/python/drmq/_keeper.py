@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from ._errors import GatewayError
-from ._family import kill_family
+from ._family import kill_family, spawn
 from ._gateway import Gateway
 from ._log import log
 from ._values import encode
@@ -73,9 +73,9 @@ class Keeper:
         try:
             if getattr(sys, "frozen", False) or not Path(sys.executable or "").name.lower().startswith("py"):
                 raise OSError(f"{sys.executable!r} is not a Python interpreter")
-            self._process = subprocess.Popen(
+            self._process = spawn(
                 [sys.executable, "-S", "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                pass_fds=[board.fd], start_new_session=True,
+                pass_fds=[board.fd],
             )
         except OSError as error:
             self._give_up(error)

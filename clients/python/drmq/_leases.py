@@ -16,7 +16,7 @@ import threading
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
-from typing import Any, ClassVar, NamedTuple
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 from urllib.parse import quote
 
 from ._errors import GatewayError, Retry, explained
@@ -30,6 +30,9 @@ from ._pace import Pace
 from ._runs import runs_field
 from ._signals import BLAME_SECONDS, handle
 from ._values import Duration, Limits, encode, milliseconds
+
+if TYPE_CHECKING:
+    from ._schedules import Schedules
 
 REPORT_SIZE_MAX = 400_000  # characters of results and follow-ups in a request for several jobs
 # A worker fetches the jobs for this much time ahead, or for two round trips. It returns those that wait much longer.
@@ -92,6 +95,7 @@ class LeaseHolder:
 
     _source: Source
     _board: Board
+    _schedules: "Schedules | None" = None  # of an app
 
     def __init__(self, concurrency: int, lease: Duration, prefetch: int, stop_timeout: Duration | None) -> None:
         if concurrency < 1 or prefetch < 0:
@@ -119,6 +123,8 @@ class LeaseHolder:
         self._sends_progress = True
         self._sends_runs = self._has_lost_runs = self._logs_jobs = self._is_watched = False
         self._outage: str | None = CONNECTING  # according to the last request
+        self._had_outage = threading.Event()  # since the last check of the schedules
+        self._other_apps: set[str] = set()  # whose scheduled jobs it has received
         self._ends: Counter[str] = Counter()
         self._is_signalled = False
         self._helper_number = 0  # 0 if it is no helper
@@ -227,6 +233,8 @@ class LeaseHolder:
         polls = Gateway(gateway.url, gateway.token, gateway.ca, headers | {"Drmq-Job-Details": "1"})
         self._keeper = Keeper(gateway, self._board, self._lease_ms, stall_seconds)
         self._is_receiving = True
+        if self._schedules:
+            self._spawn(self._schedules.maintain, self._source, self._stopping, self._had_outage)
         self._board.cells[HEARTBEAT] = now_ms()
         receive = self._receive_with_letters if self._source.callbacks else self._receive
         receivers = [self._spawn(receive, polls, queue) for queue in self._source.attempts]
@@ -302,6 +310,7 @@ class LeaseHolder:
     def _warn(self, action: str, error: GatewayError) -> None:
         if error.retriable and error.status != 429:
             self._outage = f"The gateway returns status {error.status}" if error.status else "No gateway responds"
+            self._had_outage.set()
         if time.monotonic() >= self._next_warning:
             self._next_warning = time.monotonic() + 10
             log.warning("Cannot %s jobs, and will try again: %s", action, error)
@@ -437,6 +446,8 @@ class LeaseHolder:
         if (self._is_stalled() or self._stall_end > begin) and not self._extend(queue, jobs):
             for job in jobs:
                 job._deadline = 0
+        if self._schedules:
+            self._schedules.check_owners(jobs, self._other_apps)
         suspects = [job for job in jobs if job._message.get("crashed")]
         with self._lock:
             if suspects:

@@ -21,6 +21,7 @@ from ._values import PARENT_HEADER, SUMMARY_HEADER, encode
 DEAD_TYPE = "drmq.dead"
 RUN_NAME = "drmq.on_dead"  # in the history, where the letter would otherwise count as a success of its task
 LETTERS_MAX = 16
+HEADERS_MAX, JOB_BYTES_MAX, JSON_BYTES_MAX = 1000, 4_000_000, 7_300_000  # the gateway's limits for a follow-up job
 QUEUE_POLL_SECONDS = 0.5
 
 Message = dict[str, Any]
@@ -34,20 +35,47 @@ class Callbacks(NamedTuple):
     knows_all: bool  # false if a task that is not listed must be left to another worker
 
 
+def sizes(*texts: str) -> tuple[int, int]:
+    """Returns their bytes as the gateway counts them, and as JSON."""
+    return sum(len(text.encode(errors="replace")) for text in texts), len(encode(texts).encode())
+
+
+def inherit(message: Message, headers: dict[str, str]) -> bool:
+    """Adds as many of the headers as a follow-up job can carry, beginning with the trace. Returns whether all fit."""
+    own, is_complete = message["headers"], True
+    raw, escaped = sizes(message["value"], message.get("key", ""), *own, *own.values())
+    for name, value in sorted(headers.items(), key=lambda pair: pair[0] not in ("traceparent", "tracestate")):
+        if name in own or name.lower().startswith("drmq-"):
+            continue
+        more = sizes(name, value)
+        if "\0" in name + value or len(own) >= HEADERS_MAX or not fits(raw + more[0], escaped + more[1]):
+            is_complete = False
+        else:
+            own[name], raw, escaped = value, raw + more[0], escaped + more[1]
+    return is_complete
+
+
+def fits(raw: int, escaped: int) -> bool:
+    return raw <= JOB_BYTES_MAX and escaped <= JSON_BYTES_MAX
+
+
 def callback_for(template: Message, queue: str, letter: Message) -> Message:
-    """`letter` is an item of the gateway's list of dead letters."""
-    position = "{partition}:{offset}".format_map(letter["origin"])
-    all_headers = TaskJob(queue, letter | {"delivery": 0}).headers
-    headers = {name: value for name, value in all_headers.items() if not name.lower().startswith("drmq-")}
+    """`letter` is an item of the gateway's list of dead letters. The callback lacks what cannot be passed on."""
+    position, job = "{partition}:{offset}".format_map(letter["origin"]), TaskJob(queue, letter | {"delivery": 0})
     dead = {
         "job": letter["value"], "queue": queue, "id": position, "own_id": letter.get("id"),
         "error": letter.get("error") or letter.get("stderr") or "", "attempts": letter["attempts"],
-        "first": int(SUMMARY_HEADER in all_headers),  # the callback of a batch has no stored first argument
+        "first": int(SUMMARY_HEADER in job.headers),  # the callback of a batch has no stored first argument
     }
-    data = json.loads(template["value"])
+    data, own = json.loads(template["value"]), template.get("headers", {}) | {PARENT_HEADER: f"{queue}/{position}"}
     data["args"].insert(0, {TAG: DEAD_TYPE, "value": dead})
-    headers |= template.get("headers", {}) | {PARENT_HEADER: f"{queue}/{position}"}
-    return template | {"value": encode(data), "headers": headers}
+    text = "on_dead for job %s of queue %s lacks %s, which cannot be passed on"
+    if not fits(*sizes(encode(data), template.get("key", ""), *own, *own.values())):
+        dead["job"] = encode({"task": job.task, "args": []})
+        log.warning(text, position, queue, "the job's arguments")
+    if not inherit(message := template | {"value": encode(data), "headers": own}, job.headers):
+        log.warning(text, position, queue, "some of the job's headers")
+    return message
 
 
 class LetterReader:

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context, ContextVar, Token, copy_context
 from typing import Any
 
-from . import _threads
+from . import _gathered, _threads
 from ._job import Job, Process
 
 Variables = Mapping[ContextVar[Any], Any]
@@ -175,6 +175,9 @@ def finish_handler(value: object, job: Job) -> Any:
     """Like `finish`, but a cancellation of the job reaches the coroutine."""
     if value is None or not inspect.isawaitable(value):
         return value
+    # Version 0.8 closed the loop after each of these attempts, and programs rely on that to end the rest of a gather.
+    if ("django.db" in sys.modules and not Process.loop) if job._is_task else not this_thread.borrowed:
+        value = _gathered.cancel_before_retry(value, job)
     return finish(job._await(value), job if job._async_task else None)
 
 
@@ -185,12 +188,19 @@ def end(job: Job) -> None:
 
 
 def finish_in_sender(value: object) -> None:
-    """Awaits the value of a before_send hook, if possible on the sender's loop."""
+    """Awaits the value of a before_send hook, if possible on the sender's loop.
+
+    An asyncio task runs by itself. It is awaited only if its loop is the one that runs the hooks, and is not blocked.
+    """
     if not inspect.isawaitable(value):
         return
-    if call := _threads.this_thread.call:
-        call.await_in_caller(value)
-    elif asyncio._get_running_loop():  # a plain call, such as `chain`, is blocking it
+    call, blocked = _threads.this_thread.call, asyncio._get_running_loop()
+    loop = call.loop if call else this_thread.borrowed or Process.loop
+    if asyncio.isfuture(value) and (blocked or value.get_loop() is not loop):
+        return
+    if call:
+        call.await_in_caller(value, may_move=True)
+    elif blocked:  # a plain call, such as `chain`, is blocking it
         with ThreadPoolExecutor(1) as pool:
             pool.submit(copy_context().run, lambda: asyncio.run(awaited(value))).result()
     else:

@@ -55,6 +55,15 @@ def split(hint: Any) -> tuple[Any, tuple[Any, ...]]:
     return get_origin(hint) or hint, get_args(hint)
 
 
+def classes_in(hint: Any, outer: tuple[Any, ...]) -> Iterator[Any]:
+    """Yields the class, and those of the members if it is a union or a collection."""
+    cls, args = split(hint)
+    yield cls
+    if cls in (*UNIONS, *COLLECTIONS, *MAPPINGS) and hint not in outer:  # an alias can contain itself
+        for arg in args:
+            yield from classes_in(arg, (*outer, hint))
+
+
 def is_subclass(cls: object, base: type) -> bool:
     return isinstance(cls, type) and issubclass(cls, base)
 
@@ -107,7 +116,10 @@ class Typed:
 
     def __init__(self, codec: Codec, hint: Any = Any, name: str = RESULT) -> None:
         self.codec, self.hint, self._name = codec, hint, name
-        self.is_plain = not self._has_model(hint, ())
+        classes = list(classes_in(hint, ()))
+        self.is_plain = not any(map(self._is_model, classes))
+        for cls in classes if self.is_plain else ():
+            self._check_enum(cls)
         self._fields_of: dict[type, dict[str, Any]] = {}
         self.converted: set[str] = set()  # the names of the classes that it has made from plain dicts
 
@@ -143,10 +155,13 @@ class Typed:
         is_model = isinstance(cls, type) and (dataclasses.is_dataclass(cls) or is_pydantic(cls))
         return is_model and not self.codec.knows(cls)
 
-    def _has_model(self, hint: Any, outer: tuple[Any, ...]) -> bool:
-        cls, args = split(hint)
-        is_open = cls in (*UNIONS, *COLLECTIONS, *MAPPINGS) and hint not in outer  # an alias can contain itself
-        return self._is_model(cls) or (is_open and any(self._has_model(arg, (*outer, hint)) for arg in args))
+    def _check_enum(self, cls: Any) -> None:
+        """An enum that is neither text nor a number cannot be sent at all, which the sender's error explains."""
+        is_unknown = is_subclass(cls, enum.Enum) and not self.codec.knows(cls) and cls not in self.codec.plain_enums
+        if is_unknown and (base := next((base for base in (str, int, float) if issubclass(cls, base)), None)):
+            self.codec.plain_enums.add(cls)
+            text = "The enum %s in %s arrives as a plain %s, despite its annotation. Add it with App.register_type"
+            log.warning(text, cls.__name__, self._name if self._name == RESULT else repr(self._name), base.__name__)
 
     def _fields(self, cls: Any) -> dict[str, Any]:
         if cls not in self._fields_of:

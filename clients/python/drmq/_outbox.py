@@ -78,7 +78,7 @@ def prepare(queue: Queue, name: str, jobs: list[NewJob], id: str | None = None) 
     ids = [row[0] for row in rows]
 
     if Capturing.gateway:
-        Capturing.gateway.record("outbox", queue.name, (json.loads(row[3]) | {"value": row[2]} for row in rows))
+        Capturing.gateway.record("outbox", queue.name, (json.loads(row[3]) | {"value": row[2]} for row in rows), ids)
         return ids, []
 
     def statements() -> Iterator[Statement]:

@@ -5,6 +5,7 @@ import contextlib
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -14,6 +15,7 @@ from collections.abc import Callable
 from ._app import App
 from ._child import load
 from ._errors import Error
+from ._family import spawn
 from ._forwarder import CLAIM_MS, LATE_MS, Forwarder, Summary
 from ._health import LOADING, STOPPING, Health
 from ._log import log, log_to_stderr
@@ -63,15 +65,28 @@ def change_rows(database: Database, verb: str, rows: list[int]) -> int:
     return 0
 
 
+class ParentHealth:
+    """Takes the place of Health in a worker's forwarder, and writes each new problem to its input, a socket."""
+
+    is_watched = True
+    _problem: str | None = LOADING
+
+    def beat(self, problem: str | None, counts: str) -> None:
+        if problem != self._problem:
+            self._problem = problem
+            with contextlib.suppress(OSError):
+                os.write(0, f"{problem or ''}\n".encode())
+
+
 class Pulse:
     """Reports a forwarder's state from a thread, so that an app which loads slowly does not look blocked."""
 
-    def __init__(self, health: Health | None) -> None:
+    def __init__(self, health: Health | ParentHealth | None) -> None:
         self.state: Callable[[], tuple[str | None, str]] = lambda: (LOADING, "not forwarding")
         if health and health.is_watched:
             threading.Thread(target=self._run, args=[health], daemon=True).start()
 
-    def _run(self, health: Health) -> None:
+    def _run(self, health: Health | ParentHealth) -> None:
         while True:
             health.beat(*self.state())
             time.sleep(0.1)
@@ -79,7 +94,8 @@ class Pulse:
 
 def forward(app: App, connect: Connector, is_child: bool, pulse: Pulse) -> int:
     def watch_parent() -> None:
-        os.read(0, 1)
+        with contextlib.suppress(ConnectionError):
+            os.read(0, 1)
         stop.set()
         thread.join(EXIT_SECONDS)
         os._exit(0)
@@ -100,7 +116,7 @@ def forward(app: App, connect: Connector, is_child: bool, pulse: Pulse) -> int:
 def run(target: str, verb: str, rows: list[int], is_child: bool = False, health: Health | None = None) -> int:
     """Returns the exit status."""
     sys.path.insert(0, os.getcwd())
-    pulse = Pulse(health)
+    pulse = Pulse(ParentHealth() if is_child else health)
     app = load(target)
     log_to_stderr()
     if health:
@@ -108,6 +124,8 @@ def run(target: str, verb: str, rows: list[int], is_child: bool = False, health:
     try:
         if not app._outbox:
             raise Error(f"{target} has no option outbox")
+        if app._dsn:
+            app._dsn.check()
         if verb == "forward":
             return forward(app, app._outbox, is_child, pulse)
         with contextlib.closing(Database(app._outbox)) as database:
@@ -121,16 +139,25 @@ def run(target: str, verb: str, rows: list[int], is_child: bool = False, health:
         return 1
 
 
-def supervise_forwarder(target: str, stopping: threading.Event) -> None:
-    """Keeps a forwarder running. It has its own process, so that no handler can block it or kill it."""
+def supervise_forwarder(target: str, stopping: threading.Event, report: Callable[[str], None]) -> None:
+    """Keeps a forwarder running. It has its own process, so that no handler can block it or kill it.
+
+    `report` gets the reason why the forwarder is not ready, or an empty string.
+    """
     program = f"import sys; sys.path[:] = {sys.path!r}\n"
     program += f"from drmq._outbox_command import run; sys.exit(run({target!r}, 'forward', [], True))"
     while not stopping.is_set():
-        with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, start_new_session=True) as child:
+        (ours, theirs), unread = socket.socketpair(), b""
+        with ours, theirs, spawn([sys.executable, "-c", program], stdin=theirs) as child:
             while child.poll() is None and not stopping.wait(0.2):
-                pass
+                with contextlib.suppress(BlockingIOError):
+                    *lines, unread = (unread + ours.recv(4096, socket.MSG_DONTWAIT)).split(b"\n")
+                    if lines:
+                        report(lenient(lines[-1]))
+            report("Its process has ended")
+            ours.shutdown(socket.SHUT_WR)
             with contextlib.suppress(subprocess.TimeoutExpired):
-                child.communicate(timeout=EXIT_SECONDS)
+                child.wait(EXIT_SECONDS)
             child.kill()
         if not stopping.wait(1):
             log.error("The forwarder of the outbox has ended with status %d, and is replaced", child.returncode)

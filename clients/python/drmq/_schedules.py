@@ -9,13 +9,15 @@ from typing import Any
 
 from ._errors import GatewayError
 from ._gateway import backoff
+from ._job import Job
 from ._leases import Source
 from ._log import log
 from ._queue import Queue
-from ._values import Duration, encode, milliseconds
+from ._values import SCHEDULE_HEADER, Duration, encode, milliseconds
 
 APP_HEADER = "x-drmq-app"
 NAME_MAX = 249
+OTHER_APPS_MAX = 100
 PRUNE = "run the worker's command with --prune-schedules"
 
 
@@ -47,6 +49,43 @@ class Schedules:
             name = f"{valid[:NAME_MAX - 9]}-{hashlib.sha256(task.encode()).hexdigest()[:8]}"
         job = {"data": {"task": task, "args": []}, "headers": {APP_HEADER: self.app}}
         self._wanted[name] = queue, options | job | {"priority": int(options["priority"] or 0)}
+
+    def check_owners(self, jobs: list[Job], known: set[str]) -> None:
+        """Warns once for each other app whose scheduled jobs are among those that a worker has received."""
+        for job in jobs:
+            if APP_HEADER not in (job._message["headers"] or ()) or SCHEDULE_HEADER not in job.headers:
+                continue
+            if (owner := job.headers.get(APP_HEADER, self.app)) != self.app and owner and owner[:64] not in known:
+                if len(known) == OTHER_APPS_MAX:
+                    return
+                known.add(owner[:64])
+                log.warning(
+                    "Job %s is from a schedule of app %r, but this worker runs %s. Give each app its own queue with "
+                    "App(queue=...)", job, owner[:64], f"app {self.app!r}" if self.app else "an app without a name",
+                )
+
+    def maintain(self, source: Source, stopping: threading.Event, had_outage: threading.Event) -> None:
+        """Declares a worker's schedules, and looks for them after each outage, in which a cluster may lose its data.
+
+        It does not declare them again, because newer code may have removed them.
+        """
+        self.declare(source, stopping)
+        own, missing = {name for name, (queue, _) in self._wanted.items() if queue in source.attempts}, set[str]()
+        while own and not stopping.wait(1):
+            if not had_outage.is_set():
+                continue
+            had_outage.clear()
+            try:
+                stored = {row["name"] for row in source.gateway.once("GET", "/schedules")["schedules"]}
+            except GatewayError as error:
+                if error.retriable:
+                    had_outage.set()
+                else:
+                    log.warning("Cannot check the schedules after an outage: %s", error)
+                continue
+            for name in sorted(own - stored - missing):
+                log.warning("Schedule %s is missing after an outage. To declare it again, restart the worker", name)
+            missing = own - stored
 
     def declare(self, source: Source, stopping: threading.Event) -> None:
         """Declares the schedules of a worker's queues. It waits through an outage, and only logs errors."""

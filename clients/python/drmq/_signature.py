@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+VARIADIC = inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD
 OPTIONS: dict[str, Any] = {}
 if sys.version_info >= (3, 14):  # annotations may name classes that do not exist yet, or only for a type checker
     import annotationlib
@@ -22,16 +23,21 @@ def may_supply_arguments(function: Callable[..., Any]) -> bool:
     return hasattr(function, "__wrapped__") and not hasattr(function, "__signature__")
 
 
-def suits_decorator(function: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bool:
-    """Whether a decorator may accept these arguments, although the function itself does not."""
+def left_to_decorator(function: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> list[str] | None:
+    """For arguments that the function itself rejects. Returns None if its decorator cannot accept them either.
+
+    Otherwise it returns the missing parameters, unless the decorator's own signature shows that none is missing.
+    """
     if not may_supply_arguments(function):
-        return False
+        return None
     try:
         outer = inspect.signature(function, follow_wrapped=False, **OPTIONS)
         outer.bind(*args, **kwargs)
-        if any(one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD) for one in outer.parameters.values()):
-            passed_on = {name: value for name, value in kwargs.items() if name not in outer.parameters}
-            signature_of(function).bind_partial(*args, **passed_on)
+        if not any(one.kind in VARIADIC for one in outer.parameters.values()):
+            return []
+        passed_on = {name: value for name, value in kwargs.items() if name not in outer.parameters}
+        given = (inner := signature_of(function)).bind_partial(*args, **passed_on).arguments.keys() | kwargs.keys()
     except (TypeError, ValueError):
-        return False
-    return True
+        return None
+    required = (one.name for one in inner.parameters.values() if one.default is one.empty and one.kind not in VARIADIC)
+    return [name for name in required if name not in given]

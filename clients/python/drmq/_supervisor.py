@@ -2,6 +2,7 @@
 """The parent process of drmq-tasks. It holds the leases, and never loads the app. One thread serves each child."""
 
 import contextlib
+import functools
 import math
 import mmap
 import os
@@ -17,7 +18,7 @@ from multiprocessing.connection import Connection
 from typing import Any
 
 from ._errors import Error
-from ._family import has_programs, kill_family
+from ._family import has_programs, kill_family, reap_orphans, spawn
 from ._gateway import Gateway
 from ._health import LOADING, STOPPING, Health
 from ._job import ACK, RELEASE, Job, Outcome, Policy
@@ -25,7 +26,6 @@ from ._keeper import LOST, PID, RUNNING, STOP, Board, shared_file
 from ._leases import AHEAD_SECONDS, SPARE_ATTEMPTS, LeaseHolder, Source
 from ._log import log
 from ._outbox_command import supervise_forwarder
-from ._schedules import Schedules
 from ._values import Duration
 
 LIST_SECONDS = 0.01  # a child gets the jobs for this much time at once, and starts none of them after AHEAD_SECONDS
@@ -56,8 +56,8 @@ class Child:
         program = f"import sys; sys.path[:] = {[os.getcwd(), *sys.path]!r}\n"
         program += f"from drmq._child import main; main({theirs.fileno()}, {board.fd}, {index}, {times_fd})"
         with ours, theirs, open(times_fd, "rb"):
-            self.process = subprocess.Popen(
-                [sys.executable, "-c", program], stdin=subprocess.DEVNULL, start_new_session=True,
+            self.process = spawn(
+                [sys.executable, "-c", program], stdin=subprocess.DEVNULL,
                 pass_fds=[theirs.fileno(), board.fd, times_fd],
             )
             self.connection = Connection(ours.detach())
@@ -97,8 +97,6 @@ class Child:
 
 
 class Supervisor(LeaseHolder):
-    _schedules: Schedules
-
     def __init__(
         self, target: str, queues: list[str], processes: int, max_jobs: int, max_memory: int, lease: Duration,
         prefetch: int, stop_timeout: Duration, concurrency: int,
@@ -110,6 +108,7 @@ class Supervisor(LeaseHolder):
         self._has_jobs = threading.Condition(self._lock)
         self._policies: dict[str, Policy] = {}
         self._is_loaded = self._has_outbox = False
+        self._outbox_problem = LOADING
 
     def run(self, health: Health, logs_jobs: bool) -> int:
         """Returns the exit status."""
@@ -118,6 +117,8 @@ class Supervisor(LeaseHolder):
         def hurry(*_: object) -> None:
             self._stop_seconds, self._stop_deadline = 0, min(self._stop_deadline, time.monotonic())
 
+        if os.getpid() == 1:
+            self._spawn(reap_orphans)
         hangup = [] if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN else [signal.SIGHUP]  # nohup ignores it
         with self._signals(hurry, *hangup):
             threads = [self._spawn(self._serve, n * self._slots_per_child) for n in range(self._processes)]
@@ -125,9 +126,9 @@ class Supervisor(LeaseHolder):
                 self._beat()
             if self._is_loaded:
                 log.info("Serving the queues %s; processes: %d", ", ".join(self._source.attempts), self._processes)
-                self._spawn(self._schedules.declare, self._source, self._stopping)
                 if self._has_outbox:
-                    threads.append(self._spawn(supervise_forwarder, self._settings[0], self._stopping))
+                    report = functools.partial(setattr, self, "_outbox_problem")
+                    threads.append(self._spawn(supervise_forwarder, self._settings[0], self._stopping, report))
                 self._hold_leases(IDLE_SECONDS)
             self._ended.set()
             for thread in threads:
@@ -140,6 +141,8 @@ class Supervisor(LeaseHolder):
 
     def _beat(self) -> None:
         problem = STOPPING if self._stopping.is_set() else self._outage if self._is_loaded else LOADING
+        if not problem and self._has_outbox and self._outbox_problem:
+            problem = f"The outbox is not forwarded: {self._outbox_problem}"
         counts = f"{self._count_running()} running, {self._ends['succeeded']} succeeded, {self._ends['failed']} failed"
         self._health.beat(problem, counts)
 

@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar, cast
 
 THREADS = 32  # of each pool
 DATABASE = "database"  # the pool for the outbox, which must work while the gateways do not
@@ -19,7 +19,13 @@ DATABASE = "database"  # the pool for the outbox, which must work while the gate
 P = ParamSpec("P")
 T = TypeVar("T")
 
-pools: dict[str, ThreadPoolExecutor] = {}
+
+class Pool:
+    def __init__(self) -> None:
+        self.executor, self.unfinished = ThreadPoolExecutor(THREADS, "drmq-call"), set[Future[Any]]()
+
+
+pools: dict[str, Pool] = {}
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=pools.clear)
 
@@ -27,9 +33,9 @@ if hasattr(os, "register_at_fork"):
 class Call:
     """Connects a thread of a pool with the coroutine that waits for it."""
 
-    def __init__(self) -> None:
-        self._loop, self._begin = asyncio.get_running_loop(), time.monotonic()
-        self.queued_seconds = 0.0
+    def __init__(self, outlives_caller: bool) -> None:
+        self.loop, self._begin = asyncio.get_running_loop(), time.monotonic()
+        self.outlives_caller, self.queued_seconds = outlives_caller, 0.0
         self.abandoned: Future[Any] = Future()
         self.requests: asyncio.Queue[tuple[Awaitable[Any], Future[Any]] | None] = asyncio.Queue()
 
@@ -42,21 +48,29 @@ class Call:
 
     def post(self, request: tuple[Awaitable[Any], Future[Any]] | None) -> None:
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            self._loop.call_soon_threadsafe(self.requests.put_nowait, request)
+            self.loop.call_soon_threadsafe(self.requests.put_nowait, request)
 
-    def await_in_caller(self, value: Awaitable[T]) -> T:
+    def await_in_caller(self, value: Awaitable[T], may_move: bool = False) -> T:
+        """With `may_move`, a coroutine runs in this thread if the caller was cancelled before it could start it."""
         reply: Future[T] = Future()
         self.post((value, reply))
         wait([reply, self.abandoned], return_when=FIRST_COMPLETED)
         if reply.done():
             return reply.result()
         if inspect.iscoroutine(value):
+            if may_move and self.outlives_caller and inspect.getcoroutinestate(value) == inspect.CORO_CREATED:
+                this_thread.call = None
+                try:
+                    return cast(T, asyncio.run(value))
+                finally:
+                    this_thread.call = self
             value.close()
         raise asyncio.CancelledError
 
 
 class ThisThread(threading.local):
     call: Call | None = None
+    is_cancelled = False  # in `without_retries`
 
 
 this_thread = ThisThread()
@@ -64,16 +78,33 @@ this_thread = ThisThread()
 
 def pause(seconds: float) -> None:
     """Like time.sleep, but raises CancelledError as soon as the coroutine that waits for this thread is cancelled."""
+    if this_thread.is_cancelled:
+        raise asyncio.CancelledError
     if not (call := this_thread.call):
         time.sleep(seconds)
     elif wait([call.abandoned], seconds).done:
         raise asyncio.CancelledError
 
 
-async def in_thread(function: Callable[[], T], pool: str) -> T:
-    """Pools are separate, so that calls which wait for one server do not delay those for another."""
-    executor, call = pools.get(pool) or pools.setdefault(pool, ThreadPoolExecutor(THREADS, "drmq-call")), Call()
-    future = executor.submit(contextvars.copy_context().run, lambda: call.run(function))
+def without_retries(function: Callable[..., T], *args: Any) -> T:
+    """Makes the first attempt of a cancelled call, in a thread that belongs to no pool."""
+    this_thread.is_cancelled = True
+    try:
+        return function(*args)
+    finally:
+        this_thread.is_cancelled = False
+
+
+async def in_thread(function: Callable[[], T], name: str) -> T:
+    """Pools are separate, so that calls which wait for one server do not delay those for another.
+
+    A cancelled call still makes its first attempt, unless it is waiting for a free thread or uses the outbox.
+    """
+    pool, call = pools.get(name) or pools.setdefault(name, Pool()), Call(outlives_caller=name != DATABASE)
+    must_start = call.outlives_caller and len(pool.unfinished) < THREADS
+    future = pool.executor.submit(contextvars.copy_context().run, lambda: call.run(function))
+    pool.unfinished.add(future)
+    future.add_done_callback(pool.unfinished.discard)
     future.add_done_callback(lambda _: call.post(None))
     try:
         while request := await call.requests.get():
@@ -83,7 +114,7 @@ async def in_thread(function: Callable[[], T], pool: str) -> T:
                 request[1].set_exception(error)
     except BaseException as error:
         call.abandoned.set_result(None)
-        if not future.cancel() and pool == DATABASE and isinstance(error, asyncio.CancelledError):
+        if not must_start and not future.cancel() and name == DATABASE and isinstance(error, asyncio.CancelledError):
             while not future.done():  # an insert must not follow the caller's rollback
                 await call.requests.get()
         raise

@@ -16,6 +16,7 @@ from ._errors import Error
 from ._job import RELEASE, Job, Outcome, Policy, current
 from ._keeper import RUNNING, Board
 from ._leases import LeaseHolder, Source, Workers
+from ._log import log
 from ._signals import join
 from ._values import Duration
 
@@ -91,6 +92,8 @@ class Worker(LeaseHolder):
     def _supervise(self) -> None:
         try:
             self._source, self._board, self._pid = self._find_source(), Board.create(self._concurrency), os.getpid()
+            if self._pid == 1:  # unlike drmq-tasks, it cannot tell orphans from the application's own children
+                log.warning("As process 1, this worker keeps a zombie for each program that a job leaves. Use --init")
             self._free_slots = self._board.slots.copy()
             for _ in range(0 if self._is_async else self._concurrency):
                 self._spawn(self._run_jobs)

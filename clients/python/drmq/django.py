@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A back end for django.tasks, or for its backport django-tasks. `drmq-tasks drmq.django[:ALIAS]` runs the tasks."""
 
+import asyncio
 import contextlib
 import functools
 import hashlib
@@ -40,7 +41,7 @@ Status = base.TaskResultStatus
 BaseTaskBackend: Any = backends.BaseTaskBackend
 """The base class of back ends, from django.tasks or django-tasks."""
 
-APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts", "ids_per_task", "name"}
+APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts", "ids_per_task", "name", "queue"}
 OPTIONS = APP_OPTIONS | {"attempts", "backoff", "delays", "timeout", "keep_result", "database"}
 OPTIONS |= {"limits", "on_dead", "outbox", "send_timeout", "soft_timeout"}
 ID_HEADER, ENQUEUED_HEADER = "django-task-id", "django-enqueued-at"
@@ -126,6 +127,9 @@ class Sender(_app.Task[..., Any]):
 
     def _call_hook(self, hook: Callable[[], object]) -> object:
         return with_orm(lambda: hook())  # sync_to_async would reject an async hook
+
+    def _check_shared_ids(self) -> None:
+        """Its ids are random."""
 
 
 class DjangoApp(_app.App):
@@ -301,7 +305,13 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     async def aenqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         """Like `enqueue`. Outside a transaction and the outbox, it leaves the ORM's thread free during an outage."""
         is_atomic = sync_to_async(lambda: db.connections[self._database].in_atomic_block)
-        if self._follows_commit(task) and (self.app._outbox or await is_atomic()):
+        try:
+            needs_orm = self._follows_commit(task) and (self.app._outbox or await is_atomic())
+        except asyncio.CancelledError:  # a view has returned, for example. Like any send, it makes its first attempt
+            with contextlib.suppress(GatewayError):
+                await sync_to_async(_threads.without_retries)(self.enqueue, task, args, kwargs)
+            raise
+        if needs_orm:
             return await super().aenqueue(task, args, kwargs)
         return await self.app.queue(task.queue_name)._in_thread(lambda: self.enqueue(task, args, kwargs))
 

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 import asyncio
 import importlib.util
+import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from typing import Any, cast
 
 import pytest
 from async_app import coroutine, plain
@@ -139,3 +141,89 @@ def test_the_wait_for_a_thread_counts_towards_the_timeout(drmq_node: TemporaryNo
         return await asyncio.wait_for(asyncio.gather(*map(queue.send_async, range(1600)), return_exceptions=True), WAIT)
 
     assert {type(error) for error in asyncio.run(main())} == {drmq.GatewayError}
+
+
+VIEWS = """if True:
+    import asyncio, sys, time, django.conf, drmq
+    from asgiref.sync import async_to_sync
+    django.conf.settings.configure(TASKS={"default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["tasks"]}})
+    import django_tasks, drmq.django
+
+    app = drmq.django.app() if sys.argv[2] == "django" else drmq.App()
+    mail = app.task(name="mail")(lambda _: None)
+    if sys.argv[2] == "async hook":
+        app.before_send(lambda name, headers: asyncio.sleep(0))
+
+    def letter(_): ...
+    letter = django_tasks.task(queue_name="tasks")(letter)
+
+    @async_to_sync
+    async def view(n):
+        asyncio.create_task(eval(sys.argv[1]))
+
+    for n in range(20):
+        view(n)
+"""
+
+
+@pytest.mark.usefixtures("drmq_node")
+@pytest.mark.parametrize(("call", "kind"), [
+    ("mail.send_async(n)", "plain"), ("mail.send_async(n)", "async hook"), ("mail.send_async(n)", "django"),
+    ("mail.send_many_async([n])", "plain"), ("app.queue('tasks').send_async({'args': [n]})", "plain"),
+    ("letter.aenqueue(n)", "django"),
+])
+def test_a_view_that_does_not_await_its_send_stores_the_job(call: str, kind: str) -> None:
+    pytest.importorskip("django_tasks")
+    done = subprocess.run([sys.executable, "-c", VIEWS, call, kind], timeout=WAIT, text=True, stderr=subprocess.PIPE)
+    lost = done.stderr.count("was not sent, because the send was cancelled during a before_send hook")
+    assert done.returncode == 0 and (kind == "async hook" or not lost), done.stderr
+    numbers = [job["args"][0] for job in values("tasks")]
+    assert len(set(numbers)) == len(numbers) == 20 - lost > 0
+
+
+def test_a_send_that_is_cancelled_during_its_hook_is_reported(
+    drmq_capture: Capture, caplog: pytest.LogCaptureFixture
+) -> None:
+    app = drmq.App()
+
+    @app.before_send
+    async def hook(name: str, headers: dict[str, str]) -> None:
+        cast(Any, asyncio.current_task()).cancel()
+        await asyncio.Future()
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(app.task(name="mail")(lambda: None).send_async())
+    until(lambda: "Task mail was not sent" in caplog.text)
+    assert not drmq_capture.jobs
+
+
+def test_a_cancelled_wait_frees_its_thread(drmq_node: TemporaryNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("drmq._queue.POLL_SECONDS", 0.05)
+    job, ended = drmq.Queue("tasks").send(1), threading.Event()
+
+    def wait() -> None:
+        try:
+            job.result()
+        finally:
+            ended.set()
+
+    with pytest.raises(asyncio.TimeoutError):
+        asyncio.run(asyncio.wait_for(drmq.call_async(wait), 0.1))
+    assert ended.wait(WAIT)
+
+
+def test_a_hook_may_return_an_asyncio_task(drmq_capture: Capture) -> None:
+    app, audits = drmq.App(), []
+    task: Any = app.task(lambda: None)
+
+    @app.before_send
+    def hook(name: str, headers: dict[str, str]) -> object:
+        audits.append(asyncio.create_task(asyncio.sleep(0.01, "audited")))
+        return audits[-1]
+
+    async def main() -> None:
+        task.send()
+        assert await audits[0] == "audited"
+
+    asyncio.run(main())
+    assert len(drmq_capture.jobs) == 1

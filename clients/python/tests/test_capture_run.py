@@ -12,6 +12,7 @@ import pytest
 
 import drmq
 from drmq.testing import Capture
+from support import WAIT, until
 
 app = drmq.App(queues=["bulk"])
 
@@ -146,3 +147,48 @@ def test_a_django_test_keeps_its_transaction(tmp_path: Path) -> None:
 def test_wrong_definitions(text: str, call: Any) -> None:
     with pytest.raises((TypeError, ValueError), match=text):
         call()
+
+
+@pytest.mark.parametrize("fixture", ["drmq_capture", "drmq_node"])
+def test_a_capture_reports_and_cancels_as_a_node_does(fixture: str, request: pytest.FixtureRequest) -> None:
+    server, app, seen = request.getfixturevalue(fixture), drmq.App(ids_per_task=True), []
+
+    @app.task(keep_result="1h", attempts=2, backoff="1ms")
+    def export(how: str) -> str:
+        job = drmq.current_job()
+        job.progress(1, 2)
+        if how == "look":
+            until(lambda: export.job(job.id).status().progress)
+            seen.append(export.job(job.id).status())
+        if how == "fail":
+            raise ValueError("no paper")
+        if how == "stop":
+            assert export.job(job.id).cancel()
+            until(lambda: job.cancelled)
+        return how
+
+    app.worker()  # this declares the group, without which a node does not know the states
+    jobs = [export.options(id=how).send(how) for how in ("look", "fail", "stop", "cancel")]
+    batch, plain = export.batch(["a", "b"]), app.queue("tasks").send("plain")
+    assert (jobs[0].status(), plain.status().state) == (drmq.JobStatus("ready", 1), "ready")
+    assert [export.job("cancel").cancel(), plain.cancel(), batch.cancel()] == [True, True, 2]
+    if fixture == "drmq_capture":
+        server.run(retry=True)
+    else:
+        with app.worker():
+            until(lambda: [job.status().state for job in jobs[:3]] == ["done", "dead", "cancelled"])
+    assert seen == [drmq.JobStatus("running", 1, {"done": 1, "total": 2})]
+    assert [job.status().state for job in jobs] == ["done", "dead", "cancelled", "cancelled"]
+    assert not jobs[0].cancel() and batch.wait(WAIT).failed == 2
+    info = export.job("fail").info()
+    assert (info.attempts, info.task, (info.error or "")[:20]) == (2, export.name, "ValueError: no paper")
+    with pytest.raises(drmq.NoResult):
+        jobs[2].result(WAIT)
+
+
+def test_a_capture_knows_the_jobs_of_the_outbox(drmq_capture: Capture) -> None:
+    task = drmq.App(outbox="dbname=unused").task(keep_result="1h")(lambda n: n).options(connection=object())
+    jobs = [*task.send_many([1, 2]), task.options(id="own").send(3)]
+    assert jobs[0].cancel() and task.job(jobs[1].id).status().state == "ready"
+    drmq_capture.run()
+    assert [jobs[0].status().state, jobs[1].result(), jobs[2].result()] == ["cancelled", 2, 3]

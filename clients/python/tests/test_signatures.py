@@ -1,4 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
+import enum
 import functools
 import sys
 from dataclasses import dataclass
@@ -61,6 +62,44 @@ def test_a_decorator_supplies_an_argument(drmq_capture: Capture, function: Any, 
         task.send(value, colour=1)
     with pytest.raises(TypeError, match="Wrong arguments"):
         task.send(value, 2, 3)
+
+
+@pytest.mark.parametrize(("function", "args", "missing"), [
+    (by_name(last), [Order(2)], ["'user'"]), (by_name(last), [], ["'order', 'user'"]),
+    (leading(optional), [User(2)], []), (explicit(first), [Order(2)], []),
+])
+def test_an_argument_that_only_a_decorator_could_supply_gets_one_warning(
+    drmq_capture: Capture, caplog: pytest.LogCaptureFixture, function: Any, args: list[Any], missing: list[str]
+) -> None:
+    task = drmq.App().task(name="ship")(function)
+    for copy in task, task.options(priority=1):
+        copy.send(*args)
+    assert [text.split(". ")[0].removeprefix("Task ship gets no value for ") for text in caplog.messages] == missing
+
+
+class Colour(str, enum.Enum):
+    RED = "red"
+
+
+class Size(enum.IntEnum):
+    LARGE = 3
+
+
+@pytest.mark.parametrize("is_registered", [False, True])
+def test_an_enum_that_arrives_as_a_plain_value_gets_one_warning(
+    drmq_capture: Capture, caplog: pytest.LogCaptureFixture, is_registered: bool
+) -> None:
+    def paint(colour: Colour, sizes: list[Size] | None = None) -> object:
+        return [type(one) for one in (colour, *(sizes or ()))]
+
+    app = drmq.App()
+    if is_registered:
+        app.register_type("colour", Colour, lambda colour: colour.value, Colour)
+        app.register_type("size", Size, int, Size)
+    for name in "first", "second":
+        assert app.task(name=name)(paint)(Colour.RED, [Size.LARGE]) == ([Colour, Size] if is_registered else [str, int])
+    warned = [text.split()[2] for text in caplog.messages if "register_type" in text]
+    assert warned == ([] if is_registered else ["Colour", "Size"])
 
 
 @pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are evaluated at once")

@@ -1,0 +1,90 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The option outbox. No error may quote it, because it can contain a password, and those of libpq often do."""
+
+import contextlib
+import importlib
+import re
+from typing import Any
+from urllib.parse import quote, unquote
+
+from ._errors import Error
+
+FORM = 'The option outbox must be for PostgreSQL, as in "postgresql://USER:PASSWORD@HOST/NAME" or "dbname=NAME"'
+ENCODING = "In a password, write @ as %40, / as %2F and % as %25"
+URL = re.compile(r"postgres(?:ql)?(\+\w+)?://(.*)", re.DOTALL)
+LOGIN = re.compile(r"([^:/?\[]*):([^@]*)@(.*)", re.DOTALL)
+# Parameters of SQLAlchemy and its drivers that do not concern the forwarder's connection.
+IGNORED = {
+    "async_fallback", "command_timeout", "max_cached_statement_lifetime", "prepare_threshold",
+    "prepared_statement_cache_size", "statement_cache_size", "timeout",
+}
+SSL_MODES = "disable", "allow", "prefer", "require", "verify-ca", "verify-full"
+
+
+def translate_query(query: str) -> str:
+    """SQLAlchemy repeats host=NAME:PORT for several servers, and asyncpg has another name for sslmode."""
+    pairs = [(name, value) for name, _, value in (one.partition("=") for one in query.split("&") if one)]
+    hosts = [unquote(value) for name, value in pairs if name == "host"]
+    parts = [re.fullmatch(r"([\w.-]+)(?::(\d+))?", host) for host in hosts]
+    if (servers := [part for part in parts if part]) and len(servers) == len(hosts) and any(one[2] for one in servers):
+        pairs = [pair for pair in pairs if pair[0] != "host"]
+        pairs += [("host", ",".join(one[1] for one in servers)), ("port", ",".join(one[2] or "" for one in servers))]
+    return "&".join(f"{'sslmode' if name == 'ssl' and value in SSL_MODES else name}={value}"
+                    for name, value in pairs if name not in IGNORED)
+
+
+class Dsn:
+    """A connection string of libpq, or a URL of SQLAlchemy. It needs psycopg only to connect."""
+
+    def __init__(self, value: Any) -> None:
+        text = value.render_as_string(hide_password=False) if hasattr(value, "render_as_string") else value
+        if not isinstance(text, str):
+            raise TypeError(f"{FORM}, and cannot be of type {type(value).__name__}")
+        self._is_ambiguous = False  # whether the host or the database may be a part of the password
+        if url := URL.fullmatch(text):
+            text = self._translate(url[2], has_driver=bool(url[1]))
+        elif text.strip() and not re.match(r"\s*\w+\s*=", text):
+            raise ValueError(FORM)
+        self._text = text
+
+    def _translate(self, rest: str, has_driver: bool) -> str:
+        login = ""
+        # SQLAlchemy allows more characters in a password than libpq, which may be reading a port and a path here.
+        if (match := LOGIN.fullmatch(rest)) and (has_driver or not re.match(r"\d*(,.*)?/", match[2])):
+            login = ":".join(quote(unquote(part, errors="surrogateescape"), "", errors="surrogateescape")
+                             for part in (match[1], match[2])) + "@"
+            rest = match[3]
+            if re.match("[^/?]+@", rest):
+                raise ValueError(f"{FORM}. {ENCODING}")
+        place, _, query = rest.partition("?")
+        self._is_ambiguous = bool(match) and "@" in rest
+        return f"postgresql://{login}{place}" + (query and f"?{translate_query(query)}")
+
+    def check(self) -> None:
+        """Raises an error if no attempt to connect could succeed. Without psycopg, the forwarder reports that."""
+        try:
+            psycopg = importlib.import_module("psycopg")
+        except ImportError:
+            return
+        problem = f"it cannot be parsed. {ENCODING}, or quote the password if it is not in a URL"
+        try:
+            options = psycopg.conninfo.conninfo_to_dict(self._text)
+            if not re.fullmatch(r"[\d\s,+]*", options.get("port", "")):
+                problem = "its port is not a number"
+            elif options.get("sslmode", "prefer") not in SSL_MODES:
+                problem = f"its sslmode is not one of {', '.join(SSL_MODES)}"
+            else:
+                return
+        except (psycopg.Error, ValueError) as error:
+            unknown = re.search(r'invalid (?:URI query parameter:|connection option) ("\w+")', str(error))
+            if unknown and not self._is_ambiguous and "password" not in self._text:
+                problem = f"libpq has no parameter {unknown[1]}"
+        raise ValueError(f"The option outbox is invalid: {problem}")
+
+    def connect(self) -> Any:
+        self.check()
+        psycopg = importlib.import_module("psycopg")
+        with contextlib.suppress(*[psycopg.Error, ValueError] * self._is_ambiguous):
+            # PgBouncer may not support prepared statements.
+            return psycopg.connect(self._text, autocommit=True, prepare_threshold=None, connect_timeout=10)
+        raise Error(f"Cannot connect to the database. The reason is hidden, because the URL has a stray @. {ENCODING}")
