@@ -10,7 +10,7 @@ setup_file() {
         install_python "$built"/drmq-*.whl
         install_node
         ln -s "$built/node/node_modules/pg" "$app/node_modules/"
-        cp "$BATS_TEST_DIRNAME"/workers/*.{py,mjs} "$app"
+        cp "$BATS_TEST_DIRNAME"/workers/*.{py,mjs} "$root/docs/jobs/deploying.md" "$app"
 }
 
 # The temporary directory is short, because it holds a socket.

@@ -30,6 +30,7 @@ import contextlib
 import json
 import os
 import re
+import shlex
 import shutil
 import socket
 import subprocess
@@ -42,6 +43,7 @@ import drmq
 import pytest
 from drmq.testing import TemporaryNode
 
+from postgres import Postgres
 from test_workers import HERE, descendants, kill, lines, stat
 from waiting import until
 
@@ -100,6 +102,13 @@ class Shop:
 
     def schedules(self):
         return {row["name"]: row["topic"] for row in self.queue._request("GET", "/schedules")["schedules"]}
+
+    def probe(self, path):
+        port = self.until(lambda: self.logged("probes on port"))[0].split()[-1]
+        try:
+            return str(urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=60).status)
+        except urllib.error.HTTPError as error:
+            return f"{error.status} {error.read().decode()}"
 
     def control(self, *arguments):
         subprocess.run(["drmqctl", "-b", self.node.brokers, *arguments], check=True, timeout=60)
@@ -224,18 +233,58 @@ def test_no_error_or_repr_has_a_secret(variant, name, value, closed_port, tmp_pa
 @pytest.mark.parametrize("url", [
     f"postgresql+asyncpg://anna:{SECRET}@HOST/shop", f"postgresql://anna@HOST/shop?password={SECRET}"], ids=range(2))
 def test_a_worker_whose_forwarder_cannot_work_is_not_ready(idle, url, closed_port):
-    def probe(path):
-        try:
-            return urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=60).status, ""
-        except urllib.error.HTTPError as error:
-            return error.status, error.read().decode()
-
     with idle.working("--processes=1", "--health=127.0.0.1:0", OUTBOX=url.replace("HOST", f"127.0.0.1:{closed_port}")):
-        port = idle.until(lambda: idle.logged("probes on port"))[0].split()[-1]
         idle.send("tenant").result(60)
         idle.until(lambda: idle.logged("outbox", "try again"))
-        assert idle.until(lambda: re.search("outbox|database", (ready := probe("/ready"))[1]) and ready)[0] == 503
-        assert probe("/live")[0] == 200 and not idle.logged(SECRET[:8])
+        idle.until(lambda: re.match("503 .*(outbox|database)", idle.probe("/ready")))
+        assert idle.probe("/live") == "200" and not idle.logged(SECRET[:8])
+
+
+@pytest.mark.parametrize("variant", LANGUAGES)
+def test_a_worker_is_ready_only_while_its_outbox_has_a_table(idle):
+    with Postgres("fsync=off") as server:
+        url = f"postgresql+asyncpg://shop:{SECRET}@/postgres?host={server.directory}"
+        with idle.working("--processes=1", "--health=127.0.0.1:0", OUTBOX=url):
+            idle.until(lambda: idle.logged("outbox", "try again"))
+            assert idle.probe("/ready").startswith("503")
+            subprocess.run([*WORKERS[idle.variant.split("-")[0]], "--outbox=create"], check=True, timeout=60,
+                           env=environment(idle.variant, OUTBOX=url, DRMQ_URL=idle.node.url))
+            idle.until(lambda: idle.probe("/ready") == "200")
+            server.psql("DROP TABLE drmq_outbox")
+            idle.until(lambda: re.match("503 .*(outbox|database)", idle.probe("/ready")))
+            assert not idle.logged(SECRET[:8])
+
+
+@pytest.mark.parametrize("variant", LANGUAGES)
+def test_the_guides_command_outlives_the_terminal(idle):
+    shown = "drmq-tasks tasks" if idle.is_python else "node_modules/.bin/drmq-tasks-node tasks.mjs"
+    [line] = re.findall(f"(?m)^    (.* {shown} >.*)", (HERE / "deploying.md").read_text())
+    line = line.replace(shown, shlex.join(map(str, WORKERS[idle.variant.split("-")[0]])) + " --processes=1")
+    terminal, other_end = os.openpty()
+    shell = subprocess.Popen(
+        ["setsid", "--ctty", "env", "--default-signal", "bash", "--norc", "-i"], stdin=other_end, stdout=other_end,
+        stderr=other_end, cwd=idle.directory, env=environment(idle.variant, DRMQ_URL=idle.node.url, HISTFILE=""))
+    os.close(other_end)
+    try:
+        os.write(terminal, f"{line}\n".encode())
+        idle.send("shell", "echo $PPID >child").result(60)
+    finally:
+        os.close(terminal)
+        shell.wait(60)
+    worker = stat(lines(idle.directory / "child")[0])[1]
+    try:
+        idle.send("tenant").result(60)
+        assert "Stopping" not in (idle.directory / "worker.log").read_text()
+    finally:
+        kill([worker], 15)
+        until(lambda: stat(worker)[0] == "Z")
+
+
+@pytest.mark.parametrize("variant", LANGUAGES)
+def test_the_guides_container_waits_longer_than_the_worker(variant):
+    usage = subprocess.check_output([*WORKERS[variant.split("-")[0]], "--help"], text=True, timeout=60)
+    default = re.search(r"(?s)\n +--stop-timeout.*?(\d+) ?s\b", usage)[1]
+    assert int(re.search(r"stop_grace_period: (\d+)s", (HERE / "deploying.md").read_text())[1]) >= int(default) + 10
 
 
 @needs_namespaces
