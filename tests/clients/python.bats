@@ -26,7 +26,7 @@ block() { # LANGUAGE N
         app=$BATS_TEST_TMPDIR PYTHONPATH=$BATS_TEST_TMPDIR/site
         install_python "$built"/drmq-*.whl
         cd "$app"
-        { block python 1 && block python 2; } >shop.py
+        { block python 1 && block python 3; } >shop.py
         "$python" -m mypy --strict --cache-dir "$BATS_FILE_TMPDIR/mypy" shop.py
         cat >test_shop.py <<'END'
 import subprocess, sys, shop
@@ -50,7 +50,7 @@ END
         app=$BATS_TEST_TMPDIR PYTHONPATH=$BATS_TEST_TMPDIR/site
         install_python "$built"/drmq-*.whl
         cd "$app"
-        block python 3 >search.py
+        block python 4 >search.py
         "$python" -m mypy --strict --cache-dir "$BATS_FILE_TMPDIR/mypy" search.py
         cat >test_search.py <<'END'
 import contextlib, os, subprocess, sys, drmq, search

@@ -4,6 +4,7 @@
 import hashlib
 import re
 import threading
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -18,6 +19,7 @@ from ._values import SCHEDULE_HEADER, Duration, encode, milliseconds
 APP_HEADER = "x-drmq-app"
 NAME_MAX = 249
 OTHER_APPS_MAX = 100
+CHECK_SECONDS = 60.0  # a gateway can hide a short outage of its brokers
 PRUNE = "run the worker's command with --prune-schedules"
 
 
@@ -71,20 +73,22 @@ class Schedules:
         """
         self.declare(source, stopping)
         own, missing = {name for name, (queue, _) in self._wanted.items() if queue in source.attempts}, set[str]()
-        while own and not stopping.wait(1):
-            if not had_outage.is_set():
+        last_check = time.monotonic()
+        while own and not stopping.wait(0.5):
+            if not had_outage.is_set() and time.monotonic() < last_check + CHECK_SECONDS:
                 continue
             had_outage.clear()
+            last_check = time.monotonic()
             try:
                 stored = {row["name"] for row in source.gateway.once("GET", "/schedules")["schedules"]}
             except GatewayError as error:
-                if error.retriable:
-                    had_outage.set()
-                else:
-                    log.warning("Cannot check the schedules after an outage: %s", error)
+                if not error.retriable:
+                    log.warning("Cannot check whether the schedules still exist: %s", error)
+                    return
+                had_outage.set()
                 continue
             for name in sorted(own - stored - missing):
-                log.warning("Schedule %s is missing after an outage. To declare it again, restart the worker", name)
+                log.warning("Schedule %s is missing, and sends no jobs. To declare it again, restart the worker", name)
             missing = own - stored
 
     def declare(self, source: Source, stopping: threading.Event) -> None:

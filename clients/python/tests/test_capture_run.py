@@ -4,6 +4,7 @@ import importlib.util
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextvars import ContextVar
 from datetime import date
 from pathlib import Path
 from typing import Any
@@ -192,3 +193,29 @@ def test_a_capture_knows_the_jobs_of_the_outbox(drmq_capture: Capture) -> None:
     assert jobs[0].cancel() and task.job(jobs[1].id).status().state == "ready"
     drmq_capture.run()
     assert [jobs[0].status().state, jobs[1].result(), jobs[2].result()] == ["cancelled", 2, 3]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_only_what_hooks_have_set_is_undone(drmq_capture: Capture, is_async: bool) -> None:
+    """Django keeps the active language and time zone in a Local."""
+    app, local = drmq.App(), pytest.importorskip("asgiref.local").Local()
+    cache, tenant = ContextVar("cache", default=0), ContextVar("tenant", default="")
+
+    def before(job: drmq.Job) -> None:
+        assert not hasattr(local, "language") and not tenant.get()
+        local.language = "de"
+        tenant.set("anna")
+
+    async def before_async(job: drmq.Job) -> None:
+        before(job)
+
+    @app.task
+    def count() -> None:
+        cache.set(cache.get() + 1)
+        tenant.set(tenant.get() + "'s shop")
+
+    app.before_job(before_async if is_async else before)
+    count.send()
+    count.send()
+    drmq_capture.run()
+    assert (cache.get(), tenant.get()) == (2, "")

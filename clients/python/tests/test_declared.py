@@ -47,6 +47,18 @@ def test_a_deleted_queue_comes_back_with_its_policy(drmq_node: TemporaryNode) ->
     assert described("q", "cleanup", "group") == ["acked", "billing"]
 
 
+def test_a_schedule_that_disappears_without_a_failed_request_is_reported(
+    drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("drmq._schedules.CHECK_SECONDS", 0)
+    app = drmq.App(name="shop", queue="shop")
+    app.task(name="cleanup", every="1d")(lambda: None)
+    with app.worker():
+        until(lambda: "shop.cleanup" in ctl("schedules list"))
+        app.queue("shop").unschedule("shop.cleanup")
+        until(lambda: "Schedule shop.cleanup is missing" in caplog.text)
+
+
 def test_a_late_worker_logs_what_it_has_missed(drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture) -> None:
     with (queue := drmq.Queue("q")).worker(print):
         queue.send_many(range(3))

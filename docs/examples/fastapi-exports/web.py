@@ -34,6 +34,6 @@ async def show(name: Name) -> dict[str, str | None]:
 async def queue() -> object:
     try:
         await drmq.call_async(tasks.app.ping)  # unlike other calls, it does not retry
-        return await drmq.call_async(tasks.app.queue("tasks").counts)
+        return await drmq.call_async(tasks.app.queue("exports").counts)
     except drmq.GatewayError:
         raise HTTPException(503, "The queue is unavailable") from None

@@ -190,10 +190,10 @@ def example(language, index=0):
 def test_the_example_of_the_guide(site, stack, library, language, file, task):
     Path(file).write_text(example(language))
     Path("node_modules").symlink_to(HERE / "node_modules")
-    site.node.queue("tasks").send({"task": task, "args": [7]})
+    site.node.queue("shop").send({"task": task, "args": [7]})
     command = [*COMMANDS[library][:-1], file.removesuffix(".py"), "--processes=1"]
     environment = os.environ | {"DRMQ_URL": site.node.url, "DRMQ_TOKEN": site.token, "PYTHONUNBUFFERED": "1"}
-    site.ctl("acl allow shop read,write --topic tasks")
+    site.ctl("acl allow shop read,write --topic shop")
     with open("log", "a") as output:
         stack.callback(stack.enter_context(subprocess.Popen(command, env=environment, stdout=output)).kill)
     until(lambda: re.search("(?s)Report 7 failed( after 3 attempts)?: .*The printer is on fire", log()))

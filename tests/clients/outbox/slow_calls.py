@@ -3,7 +3,9 @@
 import asyncio
 import functools
 import os
+import re
 import time
+from pathlib import Path
 
 import asyncpg
 import drmq
@@ -113,17 +115,12 @@ async def with_async_httpx(url):
     (await once("async httpx", lambda: httpx.AsyncClient(timeout=None, trust_env=False)).get(url)).raise_for_status()
 
 
-@app.task(name="with_task_group", soft_timeout="500ms", attempts=1)
-async def with_task_group(*statements):
-    outcome = None
-    try:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(with_async_psycopg(*statements))
-            await asyncio.Future()
-    except* drmq.SoftTimeout:
-        await with_async_psycopg(CLEAN_UP)
-        outcome = "caught"
-    return outcome
+GUIDE = (Path(__file__).parents[3] / "docs/tasks.md").read_text()
+exec(next(text for text in re.findall("(?s)```python\n(.*?)```", GUIDE) if "except*" in text).replace("50s", "500ms"), {
+    "__name__": "guide", "app": app, "asyncio": asyncio, "drmq": drmq, "count_visits": asyncio.Future,
+    "count_orders": lambda: with_async_psycopg("SELECT pg_sleep(3600)"),
+    "mark_as_too_slow": lambda: with_async_psycopg(CLEAN_UP),
+})
 
 
 @app.task(name="without_query", soft_timeout="500ms", attempts=1)

@@ -48,7 +48,7 @@ def test_exports_are_accepted_during_an_outage_and_end_after_it(postgres, drmq_n
     assert "SoftTimeout" in reply(show_huge)["text"]
 
     postgres.psql("UPDATE exports SET created_at = '2020-01-01' WHERE name = 'huge'")
-    subprocess.run(["drmq-send", "tasks", '{"task":"tasks.delete_old_exports"}'], check=True)
+    subprocess.run(["drmq-send", "exports", '{"task":"tasks.delete_old_exports"}'], check=True)
     until(lambda: postgres.psql("SELECT name FROM exports") == "small\n", 120)
     servers[0].terminate()
     assert servers[0].wait(120) == 0

@@ -76,7 +76,8 @@ def test_a_query_is_cancelled(run, sql, name):
 
 @pytest.mark.parametrize("run", WORKERS, indirect=True)
 def test_a_task_group_and_code_outside_psycopg(run, sql):
-    assert run("with_task_group", LOCK, ENDLESS) == "caught"
+    run("with_async_psycopg.patient", LOCK)
+    run("guide.statistics")
     assert sql("SELECT state FROM reports") == "too slow" and has_ended(sql)
     assert run("without_query") is False
 

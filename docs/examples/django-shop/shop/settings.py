@@ -21,4 +21,6 @@ DATABASES = {
 }
 
 # DRMQ_URL names the gateway.
-TASKS = {"default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["default", "mail"], "OPTIONS": {"outbox": "all"}}}
+TASKS = {"default": {
+    "BACKEND": "drmq.django.Backend", "QUEUES": ["default", "mail"], "OPTIONS": {"queue": "default", "outbox": "all"},
+}}

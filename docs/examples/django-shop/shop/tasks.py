@@ -27,17 +27,17 @@ def fulfil(order: Order) -> None:
     make_label.batch(items, then=ship.bind(order.pk), on_failure=give_up.bind(order.pk))
 
 
-@app.task(queue="default", attempts=5)
+@app.task(attempts=5)
 def make_label(item: tuple[int, str]) -> str:
     number, product = item
     return f"order-{number}-{product}"  # a real shop would ask its carrier here
 
 
-@app.task(queue="default")
+@app.task
 def ship(batch: drmq.Batch[str], number: int) -> None:
     Order.objects.filter(pk=number).update(state="shipped", labels=list(batch.results()))
 
 
-@app.task(queue="default")
+@app.task
 def give_up(batch: drmq.Batch[str], number: int) -> None:
     Order.objects.filter(pk=number).update(state="failed")
