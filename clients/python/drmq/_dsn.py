@@ -8,6 +8,7 @@ from typing import Any
 from urllib.parse import quote, unquote
 
 from ._errors import Error
+from ._outbox_table import connector
 
 FORM = 'The option outbox must be for PostgreSQL, as in "postgresql://USER:PASSWORD@HOST/NAME" or "dbname=NAME"'
 ENCODING = "In a password, write @ as %40, / as %2F and % as %25"
@@ -85,6 +86,5 @@ class Dsn:
         self.check()
         psycopg = importlib.import_module("psycopg")
         with contextlib.suppress(*[psycopg.Error, ValueError] * self._is_ambiguous):
-            # PgBouncer may not support prepared statements.
-            return psycopg.connect(self._text, autocommit=True, prepare_threshold=None, connect_timeout=10)
+            return connector(self._text)()
         raise Error(f"Cannot connect to the database. The reason is hidden, because the URL has a stray @. {ENCODING}")

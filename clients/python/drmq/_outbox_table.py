@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The schema of the outbox, and the connection of a forwarder. clients/node/src/outbox-table.ts has the same SQL."""
 
+import importlib
 import re
 import select
 import socket
@@ -76,6 +77,12 @@ BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; "
 UNSYNCED = "SET LOCAL synchronous_commit = off; "
 
 Connector = Callable[[], Any]  # opens a connection in autocommit mode
+
+
+def connector(dsn: str) -> Connector:
+    # PgBouncer may not support prepared statements.
+    options = {"autocommit": True, "prepare_threshold": None, "connect_timeout": 10}
+    return lambda: importlib.import_module("psycopg").connect(dsn, **options)
 
 
 def vendor_of(connection: Any) -> str:
