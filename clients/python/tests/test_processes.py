@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import subprocess
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -262,3 +263,13 @@ def test_chains_and_batches_count_once_through_crashes(start: Start) -> None:
     assert set(lines("sums")) == {f"squares {sum(n * n for n in range(200))}"}
     assert set(lines("notes")) == {"attempt 2"}
     assert [shop.app.queue(name).send(None).id for name in ("sums", "notes")] == ["0:1", "0:1"]
+
+
+def test_a_worker_in_the_applications_own_process_warns_if_that_is_process_1(drmq_node: TemporaryNode) -> None:
+    unshare = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
+    if subprocess.run([*unshare, "true"]).returncode:
+        pytest.skip("It needs user namespaces")
+    program = "import drmq; q = drmq.Queue('q'); q.send(1); (worker := q.worker(lambda job: worker.stop())).run()"
+    for wrapper in [], unshare:
+        done = subprocess.run([*wrapper, sys.executable, "-c", program], capture_output=True, timeout=WAIT, check=True)
+        assert (b"--init" in done.stderr) == bool(wrapper)

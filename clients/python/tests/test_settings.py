@@ -104,7 +104,8 @@ def test_a_failure_to_connect_shows_no_password(form: str, port: int) -> None:
 
 @pytest.mark.parametrize(("name", "form"), [
     ("token", "{secret}"), ("token", "{secret} é"), ("token_file", "drmq_0123456789abcdef_{secret}"),
-    ("token_file", "eyJa.{secret}.b"), ("url", "http://a:[{secret}]@127.0.0.1"), ("url", "http://a:{secret}/@127.0.0.1"),
+    ("token_file", "eyJa.{secret}.b"), ("url", "http://a:[{secret}]@127.0.0.1"),
+    ("url", "http://a:{secret}/@127.0.0.1"),
     ("url", "http://127.0.0.1:{port}/{secret}@h"), ("url", "http://127.0.0.1:{port}#{secret}"),
 ])
 def test_a_failed_request_shows_no_token(name: str, form: str, port: int) -> None:
