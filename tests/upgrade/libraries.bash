@@ -25,6 +25,8 @@ make_exceptions() {
                 'It expects that a batch rejects a connection. A batch can now be a row of the outbox.'
         except '@(a4424656|9354c140)' current tests/clients/outbox/test_outbox.py '/raises(TypeError, match="With SQLAlchemy")/,+1d' \
                 "It expects that SQLAlchemy's session is rejected as a connection. The outbox now accepts it."
+        except 5542c23f current tests/clients/outbox/echo.py 's/outbox=""/&, ids_per_task=False/' \
+                'A case expects an empty log. An app whose tasks share their ids is now warned, unless it confirms that.'
         except a4424656 released tests/clients/workers/test_workers.py '/ShdPnd/a\    __import__("waiting").let_time_pass(1, "the first signal is handled")' \
                 'The released Python worker loses a second signal that interrupts the handler of the first.'
         except c129406b current clients/python/tests/test_tasks.py 's/^def test\(_the_log_says_when_the_breaker\)/def skip\1/' \

@@ -267,7 +267,7 @@ def test_reload(shop):
         "app.task('t', { attempts: 1 }, () => new Promise<void>((r) => setTimeout(r, 600e3, console.log('begun'))));")
     file.write_text(text)
     shop.spawn(shop.pick(*blocks("sh").splitlines()))
-    job = shop.node.queue("tasks").send({"task": "t"}, keep_result="1h")
+    job = shop.node.queue("shop").send({"task": "t"}, keep_result="1h")
     until(lambda: "begun" in log())
     file.write_text(text + "\n(")
     until(lambda: "Cannot load" in log())

@@ -63,7 +63,7 @@ def test_sentry_gets_each_error_once_although_its_process_ends(drmq_node, serve,
 
     events = []
     Path(file).write_text(block(TASKS, language) + block(TASKS, language, "sentry") + ERRORS[language])
-    jobs = [drmq.Queue("tasks").send({"task": "fail", "args": [n]}, id=f"n{n}") for n in range(4)]
+    jobs = [drmq.Queue("shop").send({"task": "fail", "args": [n]}, id=f"n{n}") for n in range(4)]
     with running(*command, "--processes=1", "--max-jobs=4", SENTRY_DSN=f"http://key@{serve(sentry)}/1"):
         until(lambda: all(job.status().state in ("dead", "delayed") for job in jobs) and len(events) >= 2)
     found = sorted((event["exception"]["values"][-1]["value"], event.get("tags")) for event in events)
