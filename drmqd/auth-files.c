@@ -10,6 +10,7 @@
 #include "auth/auth.h"
 #include "base/logging.h"
 #include "base/messages.h"
+#include "base/optional-file.h"
 #include "state/cluster/access.h"
 
 #define METRICS_TOKEN_BYTES_MIN 16u
@@ -26,7 +27,7 @@ static int read_one(const char *path,
 
         if (!path && directory) {
                 (void) snprintf(found, sizeof(found), "%s/%s", directory, credential);
-                path = access(found, F_OK) < 0 ? NULL : found;
+                path = optional_file_exists(found) ? found : NULL;
         }
         if (!path)
                 return EX_OK;

@@ -9,6 +9,7 @@
 
 #include "base/logging.h"
 #include "base/messages.h"
+#include "base/optional-file.h"
 
 /* Few, because the node reports an outage at once, and repeats its work later. */
 #define ATTEMPTS 3u
@@ -42,7 +43,7 @@ int bucket_open(const struct config *c, bool is_check, struct io_bucket **ret) {
 
         if (!config.credentials_file && directory) {
                 (void) snprintf(path, sizeof(path), "%s/cold-credentials", directory);
-                config.credentials_file = access(path, F_OK) < 0 ? NULL : path;
+                config.credentials_file = optional_file_exists(path) ? path : NULL;
         }
         if (c->is_drill)
                 s3_config_from_environment(&config);

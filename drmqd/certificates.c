@@ -14,6 +14,7 @@
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/messages.h"
+#include "base/optional-file.h"
 #include "state/cluster/cluster.h"
 
 #define WARNING_USEC (10 * USEC_PER_SEC)
@@ -52,7 +53,7 @@ find_file(const char *configured, const char *credentials, const char *name, cha
         *ret = configured ? mem_strdup(configured) : mem_asprintf("%s/%s", credentials, name);
         if (!*ret)
                 return false;
-        if (!configured && access(*ret, F_OK) < 0)
+        if (!configured && !optional_file_exists(*ret))
                 *ret = mem_free(*ret);
         return true;
 }

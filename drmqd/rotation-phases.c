@@ -51,7 +51,7 @@ static const char *discard(struct rotation *r, const char *path) {
         char copy[PATH_MAX];
         int k;
 
-        if (access(path, F_OK) < 0)
+        if (access(path, F_OK) < 0 && errno == ENOENT)
                 return NULL;
         (void) snprintf(copy, sizeof(copy), "%s", path);
         k = unlink(path) < 0 ? -errno : fs_sync_dir(dirname(copy));

@@ -120,7 +120,7 @@ static bool load_ring(struct rotation *r, enum key_kind kind, bool is_first) {
         if (!is_first && (!ring->paths[0] || next.stamp == ring->stamp))
                 return false;
         for (unsigned i = 0; !problem && i < _SLOT_MAX; i++)
-                if (next.paths[i] && access(path = next.paths[i], F_OK) >= 0)
+                if (next.paths[i] && (access(path = next.paths[i], F_OK) >= 0 || errno != ENOENT))
                         problem = load_key(r->config, kind, &next, i);
         if (!problem && !is_first && !next.keys[SLOT_CURRENT].bytes)
                 problem = "its file is gone";

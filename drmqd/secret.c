@@ -15,6 +15,7 @@
 #include "base/fs.h"
 #include "base/logging.h"
 #include "base/messages.h"
+#include "base/optional-file.h"
 
 #define CREDENTIAL "cluster-secret"
 
@@ -112,7 +113,7 @@ int secret_read(const struct config *c, const char *credentials, struct secret *
         path = mem_asprintf("%s/" CREDENTIAL, credentials);
         if (!path)
                 return no_memory();
-        return access(path, F_OK) < 0 ? EX_OK : read_from(path, /* is_checked= */ false, ret);
+        return optional_file_exists(path) ? read_from(path, /* is_checked= */ false, ret) : EX_OK;
 }
 
 void secret_done(struct secret *s) {
@@ -171,7 +172,7 @@ int secret_check(const struct secret *s,
 static char *find_credential(const char *credentials, const char *name) {
         char *path = credentials ? mem_asprintf("%s/%s", credentials, name) : NULL;
 
-        return path && access(path, F_OK) < 0 ? mem_free(path) : path;
+        return path && !optional_file_exists(path) ? mem_free(path) : path;
 }
 
 int secret_read_for_join(const struct config *c, struct join_secrets *ret) {

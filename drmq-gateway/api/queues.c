@@ -379,6 +379,7 @@ static void on_pause_check(struct http_request *q, enum http_wakeup why) {
 
 static int receive(struct http_request *q) {
         const char *confirms = http_header(q, "Drmq-Confirm-From");
+        const char *reader = http_header(q, "Drmq-Reader");
         uint64_t n_max = 1, lease_ms = 0, n_tries = 0, confirms_from = 0;
         bool waits_for_topic = false; /* on_received() acts on it */
         usec_t wait_usec = 0;
@@ -406,6 +407,8 @@ static int receive(struct http_request *q) {
                 return -EINVAL;
         if (confirms && parse_uint64_range(confirms, 1, UINT32_MAX, &confirms_from) < 0)
                 return http_fail(q, 400, "Drmq-Confirm-From must be the number of an attempt.");
+        if (reader && !streq(reader, "worker") && !streq(reader, "watcher"))
+                return http_fail(q, 400, "Drmq-Reader must be \"worker\" or \"watcher\".");
         if (n_tries > 0) /* another worker may raise the group's limit during the lease */
                 confirms_from = MIN(confirms_from, n_tries);
 
@@ -425,6 +428,9 @@ static int receive(struct http_request *q) {
                                       .wait_usec = wait_usec,
                               },
                               (uint32_t) confirms_from,
+                              !reader                   ? READER_UNKNOWN
+                              : streq(reader, "worker") ? READER_WORKER
+                                                        : READER_WATCHER,
                               limits,
                               &op);
         r = await_operation(q, r, op, on_received);

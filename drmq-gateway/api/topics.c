@@ -190,14 +190,18 @@ static int create_topic(struct http_request *q, drmq_client *c) {
                 1,
                 (uint32_t) n_partitions,
                 /* if_missing= */ false,
-                (struct topic_options){ NULL, (uint32_t) n_replicas, is_rack_aware, group },
+                (struct topic_options){ NULL,
+                                        (uint32_t) n_replicas,
+                                        is_rack_aware,
+                                        group,
+                                        http_header(q, "Drmq-Only-Sends") != NULL },
                 settings,
                 (size_t) n_settings,
                 /* ret_results= */ NULL);
         if (r < 0)
                 return r;
         if (group)
-                (void) client_await_group(c, q->topic, group);
+                (void) client_await_group(c, q->topic, group, /* rival= */ NULL);
         /* The topic exists even if one of its shards cannot be asked right now. */
         r = reply_with_topic(q,
                              c,

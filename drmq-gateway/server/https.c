@@ -11,6 +11,7 @@
 #include "base/file-stamp.h"
 #include "base/fs.h"
 #include "base/logging.h"
+#include "base/optional-file.h"
 
 struct https_certificate {
         unsigned n_refs;
@@ -142,7 +143,7 @@ static bool find_file(const char *given, const char *credential, char **ret) {
         *ret = given ? mem_strdup(given) : mem_asprintf("%s/%s", directory, credential);
         if (!*ret)
                 return false;
-        if (!given && access(*ret, F_OK) < 0)
+        if (!given && !optional_file_exists(*ret))
                 *ret = mem_free(*ret);
         return true;
 }

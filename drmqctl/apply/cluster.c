@@ -165,7 +165,9 @@ static int read_topics(struct plan *p) {
                            KEY_PARTITIONS,
                            .number = topics[i].topic->n_partitions,
                            .is_implied = !is_own);
-                if (queue_config_string(topics[i].text, DECLARED_GROUP, group, sizeof(group)))
+                /* A file that names a sender's group makes the declaration an administrator's. */
+                if (queue_config_string(topics[i].text, DECLARED_GROUP, group, sizeof(group)) &&
+                    !config_text_find(topics[i].text, DECLARED_BY_SENDER))
                         (void) ADD(p, topic, KEY_GROUP, .data = group);
                 for (unsigned k = 0; k < TOPIC_SETTINGS; k++)
                         add_number(p, topic, KEY_TOPIC_SETTING + k, topics[i].settings[k]);

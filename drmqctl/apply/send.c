@@ -114,7 +114,7 @@ static int send_topic(const struct plan *p, const struct change *c, size_t n) {
         else
                 r = client_topic_alter(client, t->name, version, n_partitions, group, s.items, s.n);
         if (r >= 0 && group && !p->is_trial)
-                (void) client_await_group(client, t->name, group);
+                await_declaration(client, t->name, group);
         if (r >= 0 && t->key != KEY_SECTION && n_partitions > 0 && !p->is_trial)
                 warn_of_new_partitions(client, t->name);
         return r;

@@ -393,6 +393,7 @@ static int add_row(struct output *o,
         output_text(o, i->problem);
         output_number_if_known(o, is_known, overlap->n_skipped);
         output_text(o, overlap->unfinished_job[0] ? overlap->unfinished_job : NULL);
+        output_text(o, overlap->last_state[0] ? overlap->last_state : NULL);
 
         output_number(o, overlap->no_overlap);
         output_text(o, s->cron);
@@ -422,6 +423,7 @@ static int schedules_list(char **args, size_t n_args, void *userdata) {
                 { "PROBLEM", "problem", OUTPUT_TEXT },
                 { "SKIPPED", "skipped", OUTPUT_NUMBER },
                 { "UNFINISHED", "unfinished_job", OUTPUT_TEXT },
+                { "LAST JOB", "last_state", OUTPUT_TEXT },
                 { NULL, "no_overlap", OUTPUT_YES_NO },
                 { NULL, "cron", OUTPUT_TEXT },
                 { NULL, "zone", OUTPUT_TEXT },

@@ -348,7 +348,7 @@ static bool await_group(const struct view *v, const char *name) {
                         arg_group,
                         name,
                         arg_group);
-        return client_await_group(v->client, name, arg_group);
+        return client_await_group(v->client, name, arg_group, /* rival= */ NULL);
 }
 
 /* Up to CREATE_MAX topics in one request. Return: 0, also where some failed: @t says; negative
@@ -559,6 +559,25 @@ void warn_of_new_partitions(drmq_client *c, const char *name) {
         warn_of_moved_keys(c, name);
 }
 
+void await_declaration(drmq_client *c, const char *name, const char *group) {
+        char rival[TOPIC_NAME_MAX + 1] = "";
+
+        if (!client_await_group(c, name, group, rival))
+                log_warning(
+                        "Topic %s declares group %s, but it is not known which group decides its jobs: %s",
+                        name,
+                        group,
+                        drmq_client_error(c));
+        if (rival[0])
+                log_warning(
+                        "Topic %s declares group %s, but group %s still decides its results, unique jobs and schedules. If that group has no workers any more, run: drmqctl groups delete %s %s",
+                        name,
+                        group,
+                        rival,
+                        rival,
+                        name);
+}
+
 static int alter_one(const struct view *v, const char *name) {
         const struct drmq_topic_info *t = NULL;
         bool grows;
@@ -577,7 +596,7 @@ static int alter_one(const struct view *v, const char *name) {
         if (r < 0)
                 return connect_error(v->client, r, "Cannot alter %s", name);
         if (arg_group)
-                (void) client_await_group(v->client, name, arg_group);
+                await_declaration(v->client, name, arg_group);
         if (grows)
                 warn_of_new_partitions(v->client, name);
         return 0;

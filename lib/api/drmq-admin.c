@@ -201,7 +201,8 @@ int client_topics_create(drmq_client *c,
         }
         r = check_placement(c, where);
         if (r >= 0)
-                r = client_pack_settings(c, settings, &n_settings, where.group, &packed);
+                r = client_pack_settings(
+                        c, settings, &n_settings, where.group, where.is_sender, &packed);
         if (r < 0)
                 return r;
 

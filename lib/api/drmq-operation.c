@@ -523,6 +523,7 @@ drmq_receive(drmq_client *c, const struct drmq_receive_request *q, drmq_operatio
                                  0,
                                  q,
                                  /* confirms_from= */ 0,
+                                 READER_UNKNOWN,
                                  (struct queue_limits){},
                                  ret);
 }
@@ -538,6 +539,7 @@ _public_ int drmq_acknowledge_and_receive(drmq_client *c,
                                  n,
                                  q,
                                  /* confirms_from= */ 0,
+                                 READER_UNKNOWN,
                                  (struct queue_limits){},
                                  ret);
 }
@@ -550,6 +552,7 @@ int operation_receive(drmq_client *c,
                       size_t n,
                       const struct drmq_receive_request *q,
                       uint32_t confirms_from,
+                      enum reader_kind reader,
                       struct queue_limits limits,
                       drmq_operation **ret) {
         const struct receipts_config extras = { .on_done = operation_relink, .runs = runs };
@@ -591,6 +594,7 @@ int operation_receive(drmq_client *c,
                                .lease_ms = (uint32_t) (q->lease_usec / USEC_PER_MSEC),
                                .tries = q->n_tries,
                                .confirms_from = confirms_from,
+                               .reader = reader,
                                .limits = limits,
                                .wait_usec = q->wait_usec,
                                .timeout_usec = c->timeout_usec,

@@ -71,10 +71,11 @@ int client_pack_settings(drmq_client *c,
                          const struct drmq_topic_setting *settings,
                          size_t *n_settings,
                          const char *group,
+                         bool is_sender,
                          Drmq__Proto__TopicSetting ***ret) {
         const size_t n = *n_settings;
-        Drmq__Proto__TopicSetting *rows = client_keep(c, (n + 1) * sizeof(*rows));
-        Drmq__Proto__TopicSetting **pointers = client_keep(c, (n + 1) * sizeof(void *));
+        Drmq__Proto__TopicSetting *rows = client_keep(c, (n + 2) * sizeof(*rows));
+        Drmq__Proto__TopicSetting **pointers = client_keep(c, (n + 2) * sizeof(void *));
 
         if (!rows || !pointers)
                 return client_no_memory(c);
@@ -95,6 +96,16 @@ int client_pack_settings(drmq_client *c,
                 return client_no_memory(c);
         (void) stpcpy(stpcpy(rows[n].config, DECLARED_GROUP "="), group);
         pointers[(*n_settings)++] = rows + n;
+        if (is_sender) {
+                const int r = client_check_level(c, FEATURE_LEVEL_ROLES, "roles of groups");
+
+                drmq__proto__topic_setting__init(rows + n + 1);
+                rows[n + 1].config = (char *) DECLARED_BY_SENDER "=1";
+                if (r >= 0)
+                        pointers[(*n_settings)++] = rows + n + 1;
+                if (r != -EOPNOTSUPP)
+                        return r;
+        }
         return client_check_level(c, FEATURE_LEVEL_DECLARED_GROUPS, "declared groups");
 }
 
@@ -114,7 +125,8 @@ int client_topic_alter(drmq_client *c,
         client_forget(c);
         r = client_check_topic_name(c, name);
         if (r >= 0)
-                r = client_pack_settings(c, settings, &n_settings, group, &m.setting);
+                r = client_pack_settings(
+                        c, settings, &n_settings, group, /* is_sender= */ false, &m.setting);
         if (r < 0)
                 return r;
 

@@ -122,7 +122,15 @@ int client_declared_group(drmq_client *c, const char *name, char *dest, size_t s
         return r;
 }
 
-bool client_await_group(drmq_client *c, const char *name, const char *group) {
+static int on_group_applied(int r, const ProtobufCMessage *answer, void *rival) {
+        const Drmq__Proto__GroupAlterResponse *m = (const void *) answer;
+
+        if (r >= 0 && rival && group_name_is_valid(m->deciding_group))
+                (void) stpcpy(rival, m->deciding_group);
+        return r;
+}
+
+bool client_await_group(drmq_client *c, const char *name, const char *group, char *rival) {
         Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
         const usec_t timeout_usec = c->timeout_usec;
         struct drmq_topic_info *t;
@@ -133,12 +141,7 @@ bool client_await_group(drmq_client *c, const char *name, const char *group) {
         m.group = (char *) group;
         m.queue = (char *) name;
         while (r >= 0 && (m.shard = next_shard(t, m.shard)) != UINT64_MAX)
-                r = client_call_to(c,
-                                   m.shard,
-                                   FRAME_GROUP_ALTER,
-                                   &m,
-                                   /* on_answer= */ NULL,
-                                   NULL);
+                r = client_call_to(c, m.shard, FRAME_GROUP_ALTER, &m, on_group_applied, rival);
         c->timeout_usec = timeout_usec;
         return r >= 0;
 }
@@ -207,7 +210,7 @@ int client_queue_create(drmq_client *c,
         m.call = client_new_call(c);
         r = client_call(c, FRAME_TOPIC_CREATE, &m, on_created, c);
         if (r >= 0)
-                (void) client_await_group(c, name, QUEUE_GROUP);
+                (void) client_await_group(c, name, QUEUE_GROUP, /* rival= */ NULL);
         return r;
 }
 
@@ -228,6 +231,6 @@ int client_queue_alter(drmq_client *c, const char *name, const struct queue_chan
                         /* on_answer= */ NULL,
                         NULL);
         if (r >= 0)
-                (void) client_await_group(c, name, QUEUE_GROUP);
+                (void) client_await_group(c, name, QUEUE_GROUP, /* rival= */ NULL);
         return r;
 }

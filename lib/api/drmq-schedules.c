@@ -148,6 +148,8 @@ static bool take_status(struct listing *l, const Drmq__Proto__Schedule *m) {
         row->info.n_missed = m->n_missed;
         row->info.missed_ms = m->missed_ms;
         row->overlap.n_skipped = m->n_skipped;
+        (void) snprintf(
+                row->overlap.last_state, sizeof(row->overlap.last_state), "%s", m->last_state);
         if (m->unfinished_end > 0)
                 (void) snprintf(row->overlap.unfinished_job,
                                 sizeof(row->overlap.unfinished_job),

@@ -58,6 +58,7 @@ struct topic_options {
         uint32_t n_replicas;
         bool is_rack_aware;
         const char *group; /* the one to declare, or NULL */
+        bool is_sender;    /* the caller only sends; it is ignored below FEATURE_LEVEL_ROLES */
 };
 
 /* The general form of drmq_topics_create_configured() and drmq_topics_create_replicated(). */
@@ -71,8 +72,11 @@ int client_topics_create(drmq_client *c,
                          size_t n_settings,
                          int *ret_results);
 /* Waits until the topic's shards have its group. A shard that does not respond in time follows by itself later, and the
- * result is then false. */
-bool client_await_group(drmq_client *c, const char *name, const char *group);
+ * result is then false. If another group decides the topic's jobs, its name is copied to the optional @rival, which
+ * has TOPIC_NAME_MAX + 1 bytes. */
+bool client_await_group(drmq_client *c, const char *name, const char *group, char *rival);
+/* Returns 1 if the group reads the topic, and is not known to be ordinary (state/groups/jobs/roles.h); 0; an error. */
+int client_group_watches(drmq_client *c, const char *group, const char *topic);
 /* Copies the name of the topic's declared group, or an empty string. It leaves earlier results valid. */
 int client_declared_group(drmq_client *c, const char *name, char *dest, size_t size);
 /* Like drmq_member_next_skip(). It also reports whether the messages were deleted before the group joined. */

@@ -45,9 +45,10 @@ int client_topic_offsets(drmq_client *c,
 /* Returns -EOPNOTSUPP if the cluster is below feature level @needed. @features: a plural for the message. */
 int client_check_level(drmq_client *c, uint32_t needed, const char *features);
 /* Converts settings for a request. If there are any, it also checks that the cluster supports them. If @group
- * is not NULL, it adds a setting that declares it. */
+ * is not NULL, it adds the settings that declare it. */
 int client_pack_settings(drmq_client *c,
                          const struct drmq_topic_setting *settings,
                          size_t *n_settings,
                          const char *group,
+                         bool is_sender,
                          Drmq__Proto__TopicSetting ***ret);

@@ -312,6 +312,7 @@ static int leg_send(struct leg *g, usec_t now) {
         join.member = v->member;
         join.window = v->config.n_max;
         join.confirms_from = v->config.confirms_from;
+        join.reader = v->config.reader;
         join.partition = pointers;
         join.n_partition = g->n_places;
         join.settings = &settings;

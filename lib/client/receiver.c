@@ -270,6 +270,7 @@ int receiver_new(struct roster *c, const struct receiver_config *config, struct 
         member.window = config->n_max;
         member.tries = config->tries;
         member.confirms_from = config->confirms_from;
+        member.reader = config->reader;
         member.timeout_usec = config->timeout_usec;
         member.buffer_bytes = 2 * member.fetch_bytes;
         member.leaves_unseen = true;

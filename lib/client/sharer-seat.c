@@ -314,6 +314,7 @@ static void seat_pack_join(struct seat *t,
         m->window = t->window;
         m->settings = settings;
         m->confirms_from = s->config.confirms_from;
+        m->reader = s->config.reader;
         m->partition = pointers;
         m->n_partition = seat_name_in_join(t, partitions);
         for (size_t i = 0; i < m->n_partition; i++)

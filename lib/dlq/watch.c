@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "api/queues.h"
 #include "dlq/letters.h"
 #include "dlq/watch.h"
 
@@ -54,16 +55,11 @@ int dead_topic_watch(drmq_client *c, const char *name, bool with_existing) {
 }
 
 int dead_topic_is_watched(drmq_client *c, const char *name) {
-        const struct drmq_group_info *groups;
         char group[TOPIC_NAME_MAX + 1];
-        size_t n;
         int r;
 
         if (!topic_name_is_valid(name) || !dead_letter_split(name, group))
                 return 0;
-        r = drmq_groups(c, group, /* with_members= */ false, &groups, &n);
-        for (size_t i = 0; r >= 0 && i < n; i++)
-                if (streq(groups[i].topic, name))
-                        return 1;
-        return r == -ENOENT || r == -EPERM || r == -EINVAL ? 0 : MIN(r, 0);
+        r = client_group_watches(c, group, name);
+        return r == -ENOENT || r == -EPERM || r == -EINVAL ? 0 : r;
 }

@@ -13,6 +13,7 @@
 #include "state/groups/jobs/job-progress.h"
 #include "state/groups/settings/group-slots.h"
 #include "state/groups/settings/group-stored.h"
+#include "state/groups/jobs/roles.h"
 #include "state/groups/jobs/jobs-moved.h"
 #include "state/groups/positions/last-use.h"
 #include "state/groups/leases/stalls.h"
@@ -394,6 +395,8 @@ static const struct operation_type group_rows[] = {
                 .text = "rules of the SQS queue on partition {partition_id}: ", .describe = text_of_queue },
         [GROUP_OP_RESERVE] = { FEATURE_LEVEL_DECLARED_GROUPS, reservation_apply, { NAME(group), ULEB(partition_id), U8(kind) },
                 .text = "{kind|release|reserve} {group} at {partition}", .has_result = true },
+        [GROUP_OP_ROLE] = { FEATURE_LEVEL_ROLES, role_apply, { NAME(group), ULEB(partition_id), U8(kind) },
+                .text = "{group} at {partition} {kind|is declared|is declared by a sender|takes over the decision|has an unknown reader|has a worker|has a watcher}", .has_result = true },
         [GROUP_OP_MIRROR] = { FEATURE_LEVEL_MIRRORS, apply_mirrored, .describe = text_of_mirrored },
         [GROUP_OP_START] = { FEATURE_LEVEL_STARTS, start_apply, { NAME(group), ULEB(partition_id), ULEB(offset), U8(flag) },
                 .text = "{group} starts at {partition} {offset}", .has_result = true },

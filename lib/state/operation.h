@@ -117,7 +117,7 @@ operation_apply_fn group_apply_join, group_apply_leave, group_apply_decide, grou
         group_apply_admit, group_apply_retire, group_apply_expire_ready, group_config_apply,
         group_limits_apply, jobs_apply, failures_apply, queue_apply_rules, timer_clock_apply,
         ordered_apply, position_metadata_apply, position_extras_apply, start_apply,
-        reservation_apply;
+        reservation_apply, role_apply;
 operation_apply_fn steps_apply_claim, steps_apply_finish, steps_apply_sent, steps_apply_forget,
         steps_apply_member, steps_apply_mark, stall_apply;
 operation_apply_fn group_apply_receive, group_apply_return;

@@ -8,6 +8,7 @@
 #include "state/groups/dispatch/retry-order.h"
 #include "state/groups/dispatch/group-keys.h"
 #include "state/groups/jobs/job-progress.h"
+#include "state/groups/jobs/roles.h"
 #include "state/groups/positions/last-use.h"
 #include "state/groups/positions/position-metadata.h"
 #include "state/groups/leases/snoozes.h"
@@ -107,6 +108,8 @@ static const struct section sections[] = {
         { 194, schedule_skips_are_used, schedule_skips_encode, schedule_skips_decode },
         { 196, run_history_has_shares, run_history_encode_shares, run_history_decode_shares },
         { 197, group_running_is_used, group_running_encode, group_running_decode },
+        { 198, roles_are_used, roles_encode, roles_decode },
+        { 199, deletions_are_used, deletions_encode, deletions_decode },
         { 0 },
 };
 

@@ -112,18 +112,6 @@ int state_new(struct state **ret) {
 
 /* Topics */
 
-static uint8_t name_slot(const char *name) {
-        unsigned hash = 0;
-
-        for (const char *p = name; *p; p++)
-                hash = hash * 31 + (uint8_t) *p;
-        return (uint8_t) hash;
-}
-
-int64_t state_topic_deleted_ms(const struct state *s, const char *name) {
-        return s->topic_deleted_ms[name_slot(name)];
-}
-
 static void topic_free(struct state *s, struct topic *t) {
         for (uint32_t i = 0; i < t->n_partitions; i++) {
                 if (t->partitions[i]->shard <= SHARD_NUMBER_MAX)
@@ -741,7 +729,7 @@ int state_apply_topic_delete(struct state *s, struct operation *op) {
 
         if (!t)
                 return -EBADMSG;
-        s->topic_deleted_ms[name_slot(op->name)] = s->entry_time_ms;
+        deletions_note(s, op->name);
         topic_free(s, t);
         schedules_on_topic_gone(s);
         return 0;
@@ -753,7 +741,7 @@ int state_apply_topic_rename(struct state *s, struct operation *op) {
 
         if (!t || !topic_name_is_valid(op->text) || state_topic(s, op->text))
                 return -EBADMSG;
-        s->topic_deleted_ms[name_slot(op->name)] = s->entry_time_ms;
+        deletions_note(s, op->name);
         map_remove(&s->topics, &t->by_name);
         mem_free(t->name);
         t->name = TAKE_PTR(op->text);

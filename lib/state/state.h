@@ -51,6 +51,7 @@
 #include "state/cluster/access.h"
 #include "state/cluster/cluster.h"
 #include "state/cluster/targets.h"
+#include "state/topics/deletions.h"
 #include "state/topics/cold.h"
 #include "state/groups/settings/group-config.h"
 #include "state/groups/group.h"
@@ -250,13 +251,8 @@ struct state {
         uint64_t calls[CALLS_MAX];
         uint64_t n_calls;
 
-        /* Not stored. See state_topic_deleted_ms(). */
-        int64_t topic_deleted_ms[256];
+        struct topic_deletions deletions;
 };
-
-/* When a topic of this name was last deleted, or 0. Names share slots, and a checkpoint does not
- * keep the times, so replicas may differ and applying an entry must not depend on this. */
-int64_t state_topic_deleted_ms(const struct state *s, const char *name);
 
 int state_new(struct state **ret);
 struct state *state_free(struct state *s);

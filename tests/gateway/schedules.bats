@@ -41,7 +41,7 @@ teardown_file() { stop_gateway && stop_drmqd; }
         http POST /schedules/alone/run
         problem 409 'job 0:0 is unfinished'
         http PUT /schedules/alone -d '{"topic":"alone","every":"2h"}'
-        replies 200 '.no_overlap and .skipped == 0 and .unfinished_job == "0:0" and .headers == {}'
+        replies 200 '.no_overlap and .skipped == 0 and .unfinished_job == "0:0" and .last_state == "ready" and .headers == {}'
         http PUT /schedules/alone -d '{"topic":"alone","every":"2h","no_overlap":false}'
         replies 200 '.changed and .no_overlap == false and .unfinished_job == null'
         http DELETE /schedules/alone

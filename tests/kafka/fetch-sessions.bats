@@ -68,6 +68,14 @@ check_mirror() { # SCHEME
         py_case fetch_sessions gaps
 }
 
+@test "a partition whose large batch was left out keeps its place" {
+        py_case fetch_sessions large_batches
+}
+
+@test "during a split, a fetch reports no high watermark that it does not know" {
+        py_case fetch_sessions splits
+}
+
 @test "no message is missed while partitions enter and leave a session" {
         py_case fetch_sessions random_steps
 }

@@ -98,6 +98,31 @@ def changes() -> None:
     assert r.fetch({}) == {} and r.error == NOT_FOUND
 
 
+def large_batches() -> None:
+    """Only the first batch of a response may exceed the limit, so a partition that was left out must come next."""
+    for partition in ALL:
+        send(partition, "x" * (100_000 if partition == 1 else 20_000))
+    r = Reader()
+    first = r.fetch(ALL, max_bytes=110_000)
+    assert [p for p in first if first[p]] == [0] and r.id != 0, first
+    assert r.fetch({0: 1}, max_bytes=110_000).get(1) == [0]
+
+
+def splits() -> None:
+    """A response without an error has the real end, also of the partitions that did not fit into it."""
+    for partition in ALL:
+        send(partition)
+    r = Reader()
+    for partition in range(1, 9):
+        with subprocess.Popen(["drmqctl", "shards", "split", "1", f"t:{partition}"]) as split:
+            while split.poll() is None:
+                r.epoch = -1
+                r.begin(ALL, max_bytes=1)
+                rows = r.receive(FetchResponse[7], r.correlation).topics[0][1]
+                assert all(row[2] == (-1 if row[1] else 1) for row in rows), rows
+        assert split.returncode == 0
+
+
 def random_steps() -> None:
     """With room for one batch in a response, a message arrives exactly if a partition of the session has one."""
     rng, r = random.Random(1), Reader()

@@ -161,6 +161,7 @@ def ids(t: str) -> Probe:
 
 @kind
 def producer_sequences(t: str) -> Probe:
+    sh(f"drmqctl topics create {t}-gone; drmqctl topics delete {t}-gone --yes")
     sent = batch([b"a"], producer=new_producer_id(Connection()), epoch=0, sequence=0)
     return same(lambda: produce(Connection(), t, sent), "(0, 0)")
 
@@ -226,7 +227,7 @@ def group_starts(t: str) -> Probe:
 @kind
 def declared_groups(t: str) -> Probe:
     t += "-acked"
-    sh(f"drmqctl topics create {t} --cleanup acked --group {t}")
+    sh(f"drmqctl topics create {t} --cleanup acked --group {t}-old; drmqctl topics alter {t} --group {t}")
     return fields(f"topics describe {t}", "group", t)
 
 

@@ -8,7 +8,10 @@ load kafka
 export DRMQ_GROUPS_JOIN_GRACE=off # new queues delete finished jobs at once
 
 setup_file() { start_kafka_node; }
-teardown_file() { stop_drmqd; }
+teardown_file() {
+        stop_drmqd
+        [ ! -e "$(drmqd_dir restarted)/pid" ] || stop_drmqd restarted
+}
 setup() {
         topic=t$BATS_TEST_NUMBER
         drmqctl topics create "$topic" --partitions 3
@@ -57,6 +60,26 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
 
 @test "an idempotent producer continues after its topic was deleted and created again" {
         py_case messages recreated_topic again
+}
+
+@test "it also continues after a restart, but must begin with 0 in a topic that is really new" {
+        local KAFKA DRMQ_BROKERS producer
+
+        export DRMQ_BROKERS KAFKA
+        DRMQ_BROKERS=unix:$(drmqd_dir restarted)/socket
+        start_drmqd_as restarted
+        KAFKA=$(<"$(drmqd_dir restarted)/address")
+        producer=$(py_case messages print_producer_id)
+        drmqctl topics create before after
+        drmqctl topics delete before after --yes
+        drmqctl topics create before new
+        stop_drmqd restarted
+        start_drmqd_as restarted
+        KAFKA=$(<"$(drmqd_dir restarted)/address")
+        drmqctl topics create after
+        py_case messages sequence before "$producer" 7 0
+        py_case messages sequence after "$producer" 7 0
+        py_case messages sequence new "$producer" 7 45
 }
 
 @test "kafka-python decodes every version that it knows, with errors" {

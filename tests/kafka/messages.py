@@ -296,6 +296,16 @@ def recreated_topic(topic):
     assert results == [0, 1, 0, 1], results
 
 
+def sequence(topic, producer, number, error):
+    """Sends one batch of an idempotent producer."""
+    result = produce(Connection(), topic, batch([b"x"], producer=int(producer), epoch=0, sequence=int(number)))
+    assert result[0] == int(error), result
+
+
+def print_producer_id():
+    print(new_producer_id(Connection()))
+
+
 def largest_message(topic):
     c, limit = Connection(), 8 << 20
     stored = [produce(c, topic, batch(values)) for values in ([b"x", bytes(limit + 1)], [bytes(limit)])]

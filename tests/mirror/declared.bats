@@ -31,3 +31,17 @@ has_ready() { [ "$(b drmqctl jobs list billing "$topic$1" --state ready | wc -l)
         wait_until has_ready '' 3
         has_ready -served 2
 }
+
+@test "a standby follows the decision to a newly declared group" {
+        decides() { b drmqctl jobs show "$topic" 0:0 --json | jq -e ".group == \"$1\""; }
+
+        a drmqctl topics create "$topic" --partitions 1 --group old
+        a drmq-send "$topic" 1
+        a drmq-recv "$topic" -g old -e
+        follow
+        wait_until decides old
+        a drmqctl topics alter "$topic" --group new
+        wait_until shows '' '.group == "new"'
+        b drmqctl mirrors promote "$topic"
+        wait_until decides new
+}

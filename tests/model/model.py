@@ -13,6 +13,7 @@ import traceback
 from collections.abc import Iterator
 from pathlib import Path
 
+import deciders
 import gaps
 import hypothesis
 from cluster import Cluster, Proxy
@@ -75,6 +76,7 @@ def run_seed(seed: int, deadline: float) -> bool:
     with new_cluster() as cluster:
         try:
             run_state_machine_as_test(new_machine, settings=SETTINGS)
+            deciders.run(cluster, Machine.interfaces["http"], seed)
         except Exception:
             comment(cluster.logs())
             if not (failures := Machine.failures):

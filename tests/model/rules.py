@@ -504,3 +504,58 @@ class Queue:
         if job.state == "dead":  # the error lasts as long as the deleted letter's bytes
             return {("dead", job.error), ("none", None)}
         return {("none", None)}
+
+
+@dataclass
+class Groups:
+    """The lease groups of a partition. One decides when a job is finished, for results, ids and schedules."""
+
+    by_age: list[str] = field(default_factory=list)
+    joined: set[str] = field(default_factory=set)
+    of_senders: set[str] = field(default_factory=set)  # only a program that sends has declared them
+    declared: str | None = None
+    replaced: str | None = None  # the declared group takes over wherever this one decides
+    successor: str | None = None
+    has_commit: bool = False  # an ordered group has finished the job of a schedule
+
+    def decider(self) -> str | None:
+        """`workers` is first, unless the decision has moved. A sender's declaration yields to a joined group."""
+        yielding = self.of_senders - self.joined if self.joined else set()
+        default = "workers" if "workers" in self.by_age else None
+        return self.successor or default or next((name for name in self.by_age if name not in yielding), None)
+
+    def counts_commit(self) -> bool:
+        """A schedule counts an ordered group's commit only if there is no lease group, declared or joined."""
+        return self.has_commit and not self.by_age
+
+    def add(self, name: str) -> None:
+        self.by_age += [name] * (name not in self.by_age)
+
+    def join(self, name: str) -> None:
+        self.add(name)
+        self.joined.add(name)
+
+    def declare(self, name: str, may_write: bool = True, is_sender: bool = False) -> str | None:
+        """Returns the group that a warning must name, because it decides instead."""
+        if name != self.declared:
+            self.replaced = self.declared if may_write and self.declared != "workers" else None
+        if name != self.declared or may_write:
+            self.of_senders = self.of_senders | {name} if is_sender else self.of_senders - {name}
+        self.declared = name
+        self.hand_over()
+        self.add(name)
+        self.hand_over()
+        return None if self.decider() == name else self.decider()
+
+    def hand_over(self) -> None:
+        if self.replaced and self.decider() == self.replaced:
+            self.successor = self.declared
+
+    def delete(self, name: str) -> None:
+        self.by_age.remove(name)
+        self.joined.discard(name)
+        self.of_senders.discard(name)
+        self.successor = None if self.successor == name else self.successor
+        if self.declared == name:
+            self.declared = self.replaced = None
+        self.hand_over()

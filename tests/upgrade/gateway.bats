@@ -175,3 +175,26 @@ verb_options() {
         drmqctl users list carl --json | jq -e '.role == "admin"'
         drmqctl quota list carl --json | jq -e '.connections == 60'
 }
+
+@test "a group that reads its dead letters is a watcher, unless its last reader has said that it is a worker" {
+        local letters=dlq.own.own
+
+        # reads GATEWAY: the released gateway does not pass the header on.
+        reads() {
+                url=$(<"$BATS_FILE_TMPDIR/$1-gateway/url") http POST "/consumer-groups/own/topics/$letters/receive" -H 'Drmq-Reader: worker'
+                replies 200
+        }
+        comes_back() { drmqctl topics delete "$letters" --yes && drmqctl topics describe "$letters"; }
+
+        use_node new
+        drmqctl topics create own
+        drmqctl topics create "$letters" --with own
+        reads mixed
+        comes_back
+        reads new
+        reads mixed
+        comes_back
+        reads new
+        drmqctl topics delete "$letters" --yes
+        [[ $(drmqctl topics list) != *"$letters"* ]]
+}

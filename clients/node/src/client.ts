@@ -228,7 +228,8 @@ export class Client {
     const path = topicPath(topic);
     const status = await this.connection.gateway.retry({ method: "GET", path }, ms).then(() => 200, (error: GatewayError) => ignoring(403, 404)(error) ?? error.status);
     if (status === 200) return;
-    const post = (group?: string) => this.connection.gateway.retry({ method: "POST", path, body: encode({ num_partitions: 1, cleanup: "acked", group }) }, ms);
+    const headers = this.served.has(topic) ? undefined : { "Drmq-Only-Sends": "1" };
+    const post = (group?: string) => this.connection.gateway.retry({ method: "POST", path, headers, body: encode({ num_partitions: 1, cleanup: "acked", group }) }, ms);
     const group = this.declaredGroup(topic);
     // The user may have no right on the group, or the cluster may be older.
     const creation = group === undefined ? post() : post(group).catch((error: unknown) => ignoring(400, 401, 403, 501)(error) ?? post());

@@ -40,7 +40,7 @@ export class LeaseKeeper {
   async receive(path: string, request: object): Promise<Received> {
     const poll = new AbortController();
     const body = encode({ wait_ms: POLL_MS, ...request, lease_ms: this.options.lease, wait_for_topic: true });
-    const headers = { "Drmq-Report-Pause": "1", "Drmq-Job-Details": "1", "Drmq-Confirm-From": String(this.options.confirmFrom) };
+    const headers = { "Drmq-Report-Pause": "1", "Drmq-Job-Details": "1", "Drmq-Reader": "worker", "Drmq-Confirm-From": String(this.options.confirmFrom) };
     const call = { method: "POST", path: `${path}/receive`, body, headers, timeout: POLL_MS + RESPONSE_MS, signal: poll.signal };
     this.#polls.add(poll);
     try {

@@ -48,7 +48,7 @@ export class LetterReader {
   async run(): Promise<void> {
     const { lease, signal } = this.options;
     const body = encode({ lease_ms: lease, max_messages: LETTERS_MAX, wait_ms: POLL_MS, consumer_id: `${hostname().slice(0, 64)}:${process.pid}` });
-    const headers = { "Drmq-Report-Pause": "1", "Drmq-Confirm-From": "1" }; // no start is confirmed, so a letter never uses up its attempts
+    const headers = { "Drmq-Report-Pause": "1", "Drmq-Reader": "watcher", "Drmq-Confirm-From": "1" }; // no start is confirmed, so a letter never uses up its attempts
     for (let failures = 0; !signal.aborted; ) {
       try {
         if (!this.#topic) {

@@ -218,6 +218,14 @@ describe("a Queue", { concurrency: 4 }, () => {
     }
   });
 
+  it("lets the declaration of a sender yield to a group that has joined", async (t) => {
+    await new Queue("yielding", { group: "billing" }).send(1);
+    const decider = async () => (JSON.parse(await tool("drmqctl", "jobs show yielding 0:0 --json")) as { group: string }).group;
+    assert.equal(await decider(), "billing");
+    await new Promise((resolve) => work(t, new Queue("yielding", { group: "mailers" }), resolve));
+    assert.equal(await decider(), "mailers");
+  });
+
   it("takes a list of gateways", async (t) => {
     const first = await proxy(t);
     const queue = new Queue<number>("list", { url: [first.url, node.url] });

@@ -103,6 +103,7 @@ class LetterReader:
     def run(self, polls: Gateway, request: Message) -> None:
         body, failures = encode(request | {"max_messages": LETTERS_MAX, "wait_ms": POLL_SECONDS * 1000}), 0
         headers = {"Drmq-Confirm-From": "1"}  # no start is confirmed, so a letter never uses up its attempts
+        headers["Drmq-Reader"] = "watcher"
         while not self._stopping.is_set():
             try:
                 if not self._topic:

@@ -403,6 +403,7 @@ class Queue:
         self.name, self.group = name, "workers" if group is None else group
         self._result_group = group  # None leaves the choice to the broker
         self._declared_group = group  # for a new topic; the default group of a sender is only a guess
+        self._only_sends = True
         self._own_gateway = default_gateway(url, default_token(token, token_file), ca)
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
         test = os.environ.get(TEST_URL)
@@ -605,7 +606,7 @@ class Queue:
 
     def _serve(self) -> None:
         """Notes that this process has workers for the queue, so it knows their group."""
-        self._declared_group = self.group
+        self._declared_group, self._only_sends = self.group, False
 
     def _produce(self, post: Callable[[dict[str, str]], dict[str, Any]]) -> dict[str, Any]:
         """Calls `post` with further headers. If the topic has been deleted, it comes back as a queue."""
@@ -618,7 +619,8 @@ class Queue:
         settings = {"num_partitions": 1, "cleanup": "acked"}
         if self._declared_group is not None:
             with ignoring(400, 401, 403, 501):  # the user has no right on the group, or the cluster is older
-                self._request("POST", self._path, encode(settings | {"group": self._declared_group}))
+                headers = {"Drmq-Only-Sends": "1"} if self._only_sends else None
+                self._request("POST", self._path, encode(settings | {"group": self._declared_group}), headers=headers)
                 return
         self._request("POST", self._path, encode(settings))
 

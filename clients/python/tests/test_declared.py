@@ -65,3 +65,20 @@ def test_a_late_worker_logs_what_it_has_missed(drmq_node: TemporaryNode, caplog:
         until(lambda: described("q", "messages") == [0])
     with drmq.Queue("q", group="late").worker(print):
         until(lambda: "Group late has missed 3 messages" in caplog.text)
+
+
+def test_the_declaration_of_a_sender_yields_to_a_group_that_has_joined(drmq_node: TemporaryNode) -> None:
+    (sender := drmq.Queue("mail", group="billing")).send(0, id="a", until_finished=True)
+    with drmq.Queue("mail", group="mailers").worker(print):
+        for number in range(3):
+            until(lambda: json.loads(ctl(f"jobs show mail 0:{number} --group mailers --json"))["state"] == "done")
+            assert sender.send(0, id="a", until_finished=True).id == f"0:{number + 1}"
+    assert len(ctl("jobs list billing mail --state ready").splitlines()) == 4
+
+    # The declaration of a program with workers holds.
+    with (served := drmq.Queue("served", group="billing")).worker(print):
+        pass
+    served.send(0, id="a")
+    with drmq.Queue("served", group="audit").worker(print):
+        until(lambda: json.loads(ctl("jobs show served 0:0 --group audit --json"))["state"] == "done")
+    assert json.loads(ctl("jobs show served 0:0 --json"))["group"] == "billing"

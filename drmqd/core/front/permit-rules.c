@@ -254,8 +254,11 @@ static bool is_automatic(const struct check *k, const Drmq__Proto__NewTopic *t) 
 /* Whether the request is for a job queue. Without the right to create one, a sender's first job would create a
  * topic that keeps finished jobs. */
 static bool is_automatic_queue(const struct check *k, const Drmq__Proto__NewTopic *t) {
-        return k->conn->broker->auto_create && t->partitions == 1 &&
-               (t->n_setting == 1 || (t->n_setting == 2 && declared_by(t->setting[1]))) &&
+        for (size_t i = 1; i < t->n_setting; i++)
+                if (!(i == 1 ? declared_by(t->setting[i]) != NULL
+                             : streq(t->setting[i]->config, DECLARED_BY_SENDER "=1")))
+                        return false;
+        return k->conn->broker->auto_create && t->partitions == 1 && t->n_setting > 0 &&
                t->setting[0]->tag == POLICY_CLEANUP && !t->setting[0]->config[0] &&
                t->setting[0]->value == CLEANUP_ACKED && t->replicas == 0 && !t->is_rack_aware &&
                !t->with[0] && t->n_node_id == 0;
@@ -295,6 +298,8 @@ static void need_declared(struct check *k,
         for (size_t i = 0; i < n; i++) {
                 const char *group = declared_by(settings[i]);
 
+                if (declared_sets_role(settings[i]) && state_topic(metadata(k), topic))
+                        need(k, RIGHT_WRITE, RESOURCE_TOPIC, topic);
                 if (!group)
                         continue;
                 if (!is_settled(k, RIGHT_READ) &&

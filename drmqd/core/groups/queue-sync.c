@@ -7,6 +7,7 @@
 #include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/node/route.h"
 #include "state/groups/settings/reserved.h"
+#include "state/groups/jobs/roles.h"
 #include "state/topics/mirrors.h"
 
 /* A round ends after this many topics. Another follows. */
@@ -63,10 +64,32 @@ static bool commits_offsets(const struct broker *b, const struct topic *t, const
         return g && ordered_is_subscribed(g, t->name);
 }
 
+/* Gives the declared group the roles that the topic's configs name. @g is NULL if it is being reserved. */
+static bool log_roles(struct shard *s,
+                      const struct topic_partition *tp,
+                      const char *name,
+                      const struct group *g) {
+        const char *configs = tp->topic->policy.configs;
+        const enum group_role origin = config_text_find(configs, DECLARED_BY_SENDER)
+                                               ? GROUP_ROLE_SENDERS
+                                               : GROUP_ROLE_DECLARED;
+        const struct group *decider = groups_deciding(s->state, tp->id);
+        char old[TOPIC_NAME_MAX + 1];
+        const bool succeeds = queue_config_string(configs, DECLARED_REPLACES, old, sizeof(old)) &&
+                              decider && decider != g && streq(decider->name, old);
+
+        if (role_is_new(g, origin))
+                role_write(coordinator_write(s->coordinator), name, tp->id, origin);
+        if (succeeds)
+                role_write(coordinator_write(s->coordinator), name, tp->id, GROUP_ROLE_SUCCESSOR);
+        return succeeds || role_is_new(g, origin);
+}
+
 /* A mirror gets its groups from its source, until it is promoted. */
 static bool log_declared(struct broker *b, struct shard *s, const struct topic *t) {
         const size_t n_groups = s->state->groups.by_id.n_nodes + s->state->positions.n_nodes;
         char name[TOPIC_NAME_MAX + 1];
+        bool has_logged_role = false;
         size_t n = 0;
 
         if (!topic_declared_group(broker_metadata_state(b), t, name) || topic_is_mirrored(t))
@@ -77,15 +100,21 @@ static bool log_declared(struct broker *b, struct shard *s, const struct topic *
         for (uint32_t i = 0; i < t->n_partitions; i++) {
                 const uint64_t id = t->partitions[i]->id;
                 const struct group *g = groups_find(&s->state->groups, id, name);
+                const bool changes =
+                        reserves ? !g && n_groups + n < b->positions_max : g && g->is_reserved;
 
-                if (t->partitions[i]->shard != s->number || shard_lacks(s, id) ||
-                    (reserves ? g || n_groups + n >= b->positions_max : !g || !g->is_reserved))
+                if (t->partitions[i]->shard != s->number || shard_lacks(s, id))
                         continue;
-                reservation_write(coordinator_write(s->coordinator), name, id, reserves);
-                (void) pauses_log(b, s, name, &id, 1);
-                n++;
+                if (changes) {
+                        reservation_write(coordinator_write(s->coordinator), name, id, reserves);
+                        (void) pauses_log(b, s, name, &id, 1);
+                        n++;
+                }
+                if ((changes ? reserves : g != NULL) &&
+                    broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ROLES)
+                        has_logged_role |= log_roles(s, t->partitions[i], name, g);
         }
-        return n > 0;
+        return n > 0 || has_logged_role;
 }
 
 void queues_log_late(struct broker *b, struct shard *s, const char *group, uint64_t partition_id) {

@@ -141,18 +141,18 @@ bool broker_logs_call(const struct broker *b, uint64_t call) {
         return call != 0 && broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_CALLS;
 }
 
-void partition_bounds(const struct broker *b,
-                      uint64_t partition_id,
-                      uint64_t *ret_first,
-                      uint64_t *ret_next) {
-        const struct partition *p = NULL;
+enum drmq_error partition_bounds(const struct broker *b,
+                                 uint64_t partition_id,
+                                 uint64_t *ret_first,
+                                 uint64_t *ret_next) {
         struct shard *s;
-
-        if (broker_route(b, partition_id, &s) == DRMQ_ERROR_NONE)
-                p = state_partition(s->state, partition_id);
+        const enum drmq_error error = broker_route(b, partition_id, &s);
+        const struct partition *p =
+                error == DRMQ_ERROR_NONE ? state_partition(s->state, partition_id) : NULL;
 
         *ret_first = p ? p->first_offset : 0;
         *ret_next = p ? p->next_offset : 0;
+        return error;
 }
 
 uint64_t broker_stable_offset(const struct broker *b, uint64_t partition_id) {

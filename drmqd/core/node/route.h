@@ -29,11 +29,12 @@ enum drmq_error broker_outcome(const struct shard *s, int error);
  * and perhaps comes late, over a connection that broke (state_has_done()); what followed it stays as it is.
  * 0: it has no number. */
 bool broker_logs_call(const struct broker *b, uint64_t call);
-/* Where an asked offset lies (drmqd/core/service/fetch.c uses it too). */
-void partition_bounds(const struct broker *b,
-                      uint64_t partition_id,
-                      uint64_t *ret_first,
-                      uint64_t *ret_next);
+/* Where an asked offset lies (drmqd/core/service/fetch.c uses it too). Returns the error of broker_route().
+ * After one, the bounds are unknown, and must not be reported although they are set to 0. */
+enum drmq_error partition_bounds(const struct broker *b,
+                                 uint64_t partition_id,
+                                 uint64_t *ret_first,
+                                 uint64_t *ret_next);
 /* The partition's last stable offset on this node. */
 uint64_t broker_stable_offset(const struct broker *b, uint64_t partition_id);
 

@@ -98,6 +98,11 @@ struct fetch_entry *fetch_session_entry(const struct fetch_session *x, uint64_t 
         return n ? CONTAINER_OF(n, struct fetch_entry, by_id) : NULL;
 }
 
+void fetch_entry_set_first(struct fetch_entry *e) {
+        list_remove(&e->link);
+        list_prepend(&e->session->pending, &e->link);
+}
+
 void fetch_entry_set_pending(struct fetch_entry *e) {
         list_remove(&e->link);
         list_append(&e->session->pending, &e->link);

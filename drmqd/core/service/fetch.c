@@ -214,10 +214,8 @@ static uint32_t fetch_keep_session(struct fetch *f) {
 
         if (!x)
                 return 0;
-        for (size_t i = f->n_items; i-- > f->at;) {
-                list_remove(&f->items[i].entry->link);
-                list_prepend(&x->pending, &f->items[i].entry->link);
-        }
+        for (size_t i = f->n_items; i-- > f->at;)
+                fetch_entry_set_first(f->items[i].entry);
         for (size_t i = 0; i < f->at; i++)
                 if (item_is_unfinished(f->items + i))
                         fetch_entry_set_pending(f->items[i].entry);
@@ -240,10 +238,9 @@ static void fetch_fill_header(const struct fetch *f,
                 if (item->error == DRMQ_ERROR_NONE && !item->read && item->n_dead == 0 &&
                     f->n_slices > 0 && !item->entry)
                         continue;
-                /* A split may have taken the partition during the read, and its bounds with it. */
-                if (item->error == DRMQ_ERROR_NONE &&
-                    broker_route(f->broker, item->partition_id, &s) == DRMQ_ERROR_NOT_LEADER)
-                        item->error = DRMQ_ERROR_NOT_LEADER;
+                /* A split or a deletion may have taken the partition during the read, and its bounds with it. */
+                if (item->error == DRMQ_ERROR_NONE)
+                        item->error = broker_route(f->broker, item->partition_id, &s);
                 drmq__proto__fetch_partition__init(p);
                 p->partition_id = item->partition_id;
                 partition_bounds(f->broker, item->partition_id, &p->first_offset, &p->end_offset);

@@ -143,9 +143,13 @@ static void query_on_read(struct query *q, int r) {
         else if (r < 0)
                 query_refuse(q, drmq_error_from_errno(r));
         else if (r > 0) {
+                const enum drmq_error error =
+                        partition_bounds(q->broker, a->partition_id, &first, &next);
+
+                if (error != DRMQ_ERROR_NONE) /* the offset may be below the unknown first one */
+                        query_refuse(q, error);
                 slices = log_read_slices(q->read, &n);
                 assert(n > 0);
-                partition_bounds(q->broker, a->partition_id, &first, &next);
                 a->offset = slices[0].base_offset;
                 a->append_time_ms = slices[0].append_time_ms;
                 if (broker_route(q->broker, a->partition_id, &s) == DRMQ_ERROR_NONE &&

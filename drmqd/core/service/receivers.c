@@ -8,6 +8,7 @@
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/groups/letter-readers.h"
 #include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/groups/settings.h"
@@ -332,7 +333,11 @@ static bool receive_needs_join(const struct receive *v) {
         for (size_t i = 0; i < v->queue->key.n; i++) {
                 const struct group *g = group_at(v->queue->all->shard, &v->queue->key, i);
 
-                if (!g || g->is_reserved || g->flags & GROUP_MIRRORED)
+                if (!g || g->is_reserved || g->flags & GROUP_MIRRORED ||
+                    letter_reader_is_new(v->queue->all->broker,
+                                         v->queue->all->shard,
+                                         v->message->join,
+                                         v->queue->key.ids[i]))
                         return true;
                 if (settings && settings->tries > 0 && g->queue.lease_ms == 0 &&
                     group_rules_of(g)->tries == 0 &&
@@ -366,9 +371,12 @@ static uint64_t receive_propose(struct receive *v, uint64_t n_jobs, bool joins) 
                                          .settings.tries = q->settings ? q->settings->tries : 0,
                                  });
         v->n_joins += pauses_log(u->all->broker, u->all->shard, q->group, u->key.ids, v->n_joins);
-        if (joins)
+        if (joins) {
                 v->n_joins += settings_log_queues(
                         u->all->broker, u->all->shard, q->group, u->key.ids, u->key.n);
+                v->n_joins +=
+                        letter_reader_log(u->all->broker, u->all->shard, q, u->key.ids, u->key.n);
+        }
         group_write_receive(coordinator_write(c),
                             &(struct group_receive){ .group = q->group,
                                                      .name = q->name,

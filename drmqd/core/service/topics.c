@@ -811,6 +811,14 @@ static void change_alter(struct change *c, struct byte_writer *w) {
                                                            q->setting,
                                                            q->n_setting,
                                                            owner_of(&c->author, c->author_groups));
+        if (!c->invalid_settings)
+                c->invalid_settings = declared_set_roles(
+                        c->broker,
+                        t,
+                        q,
+                        c->request->conn &&
+                                conn_may(c->request->conn, RIGHT_WRITE, RESOURCE_TOPIC, t->name),
+                        &d);
         if (c->invalid_settings || n < t->n_partitions || n > PARTITIONS_PER_TOPIC_MAX)
                 c->errors[0] = DRMQ_ERROR_INVALID_ARGUMENT;
         else if (q->mirror_epoch != 0 && (!t->mirror || t->mirror->epoch != q->mirror_epoch ||

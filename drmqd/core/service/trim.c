@@ -9,6 +9,7 @@
 #include "drmqd/core/service/readers.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "state/groups/dead-letter.h"
+#include "state/groups/jobs/roles.h"
 
 /* Messages outlive their retention by at most 1% of it, within these bounds. */
 #define SEARCH_MS_MIN INT64_C(1000)
@@ -338,7 +339,7 @@ static bool deletes_acked(const struct state *state, const struct partition *p) 
         return false;
 }
 
-/* A group that reads its own dead letters only reports them, so its acknowledgements must not delete them. Once
+/* A group that watches its own dead letters only reports them, so its acknowledgements must not delete them. Once
  * REDRIVE_GROUP exists, that group keeps the letters that are left. */
 static bool keeps_watched_letters(const struct state *metadata,
                                   const struct state *state,
@@ -346,9 +347,11 @@ static bool keeps_watched_letters(const struct state *metadata,
         const struct topic_partition *tp = state_topic_partition(metadata, p->id);
         const struct groups *gs = &state->groups;
         char group[TOPIC_NAME_MAX + 1];
+        const struct group *g = tp && dead_letter_split(tp->topic->name, group)
+                                        ? groups_find(gs, p->id, group)
+                                        : NULL;
 
-        return tp && dead_letter_split(tp->topic->name, group) && groups_find(gs, p->id, group) &&
-               !groups_find(gs, p->id, REDRIVE_GROUP);
+        return g && !group_is_ordinary(g) && !groups_find(gs, p->id, REDRIVE_GROUP);
 }
 
 /* Whether logging the range would delete something. */

@@ -13,6 +13,7 @@
 #include "api/groups/pause-marks.h"
 #include "api/jobs/unjoined.h"
 #include "api/pipes.h"
+#include "api/queues.h"
 #include "base/alloc.h"
 #include "base/dead-letter-name.h"
 #include "base/text/job-result.h"
@@ -210,6 +211,7 @@ struct groups {
                 *holder; /* optional: its leases are compared with what it has received */
         bool lacks_leases;
         struct backlogs *backlogs; /* optional */
+        bool omits_ordinary;
 };
 
 /* Behind those that are known from the answer before. */
@@ -248,6 +250,8 @@ static int take_group(struct groups *gs, const Drmq__Proto__GroupStatus *m) {
 
         if (!place)
                 return 0; /* its topic is new, or just gone */
+        if (gs->omits_ordinary && m->is_ordinary)
+                return 0;
         if (g && g->partition_id == m->partition_id && g->group_id == m->group_id)
                 return take_group_members(gs->client, m, g);
         if (!m->settings)
@@ -593,6 +597,20 @@ int groups_sharer_has_all_leases(drmq_client *c, const struct sharer *s, const c
                 r = ask_shard(&gs, places.shards[i], group, /* with_members= */ true);
         mem_free(gs.infos);
         return r < 0 ? r : !gs.lacks_leases && !sharer_is_ready(s);
+}
+
+int client_group_watches(drmq_client *c, const char *group, const char *topic) {
+        _cleanup_(places_done) struct places places = {};
+        struct groups gs = { .client = c, .places = &places, .omits_ordinary = true };
+        int r = places_gather(c, &places);
+
+        for (size_t i = 0; r >= 0 && i < places.n_shards; i++)
+                r = ask_shard(&gs, places.shards[i], group, /* with_members= */ false);
+        r = MIN(r, 0);
+        for (size_t i = 0; r == 0 && i < gs.n; i++)
+                r = streq(gs.infos[i].topic, topic);
+        mem_free(gs.infos);
+        return r;
 }
 
 /* ---- Positions of single mode ---- */

@@ -1092,6 +1092,7 @@ bool member_is_cancelled(const drmq_member *m, const struct drmq_lease *lease) {
 
 void member_set_confirms_from(drmq_member *m, uint32_t attempt) {
         m->config.confirms_from = attempt;
+        m->config.reader = READER_WORKER;
 }
 
 bool member_is_fair(drmq_member *m) {

@@ -4,6 +4,7 @@
 /* The results of jobs, for the tools and drmq-gateway. libdrmq does not export these functions. */
 
 #include "base/bytes.h"
+#include "base/queue-config.h"
 #include "base/runs.h"
 #include "base/settings.h"
 #include "base/text/job-result.h"
@@ -65,6 +66,7 @@ int operation_receive(drmq_client *c,
                       size_t n,
                       const struct drmq_receive_request *q,
                       uint32_t confirms_from,
+                      enum reader_kind reader,
                       struct queue_limits limits,
                       drmq_operation **ret);
 /* After a nack: the node's warning about its delay, or NULL. */

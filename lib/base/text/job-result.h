@@ -6,8 +6,8 @@
  * logs it in one entry with the acknowledgement. Its key is the job's PARTITION:OFFSET.
  *
  * One group decides the result: the one that the job names, or else the one that has established itself on the
- * partition by storing a result. Until there is one, the default group decides: RESULT_GROUP_DEFAULT, or the
- * partition's oldest group if it has none of that name.
+ * partition by storing a result. Until there is one, the default group decides
+ * (state/groups/jobs/roles.h).
  */
 
 #include "base/text/parse.h"

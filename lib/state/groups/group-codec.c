@@ -6,6 +6,7 @@
  */
 
 #include "state/groups/group-internal.h"
+#include "state/groups/jobs/roles.h"
 
 #include "base/alloc.h"
 #include "base/text/parse.h"
@@ -299,39 +300,62 @@ int holds_decode(struct state *s, struct byte_reader *b) {
         return 0;
 }
 
-/* Returns the number of groups that have flags, and writes them unless @w is NULL. */
-static uint64_t flags_walk(const struct groups *gs, struct byte_writer *w) {
+/* Roles have a section of their own, so that an older program reports a newer format, and not corruption. */
+#define ROLE_FLAGS ((unsigned) _GROUP_FLAGS_ALL & ~(GROUP_OF_SENDER - 1u))
+
+/* Returns the number of groups that have some of these flags, and writes them unless @w is NULL. */
+static uint64_t flags_walk(const struct groups *gs, unsigned mask, struct byte_writer *w) {
         uint64_t n_flagged = 0;
 
         MAP_FOREACH(&gs->by_id, n) {
                 const struct group *g = CONTAINER_OF(n, struct group, by_id);
 
-                n_flagged += g->flags != 0;
-                if (w && g->flags != 0) {
+                n_flagged += (g->flags & mask) != 0;
+                if (w && (g->flags & mask)) {
                         byte_writer_uleb(w, g->id);
-                        byte_writer_uleb(w, g->flags);
+                        byte_writer_uleb(w, g->flags & mask);
                 }
         }
         return n_flagged;
 }
 
-bool group_flags_are_used(const struct state *s) {
-        return flags_walk(&s->groups, /* w= */ NULL) > 0;
+static void flags_encode(const struct state *s, unsigned mask, struct byte_writer *w) {
+        byte_writer_uleb(w, flags_walk(&s->groups, mask, /* w= */ NULL));
+        (void) flags_walk(&s->groups, mask, w);
 }
 
-void group_flags_encode(const struct state *s, struct byte_writer *w) {
-        byte_writer_uleb(w, flags_walk(&s->groups, /* w= */ NULL));
-        (void) flags_walk(&s->groups, w);
-}
-
-int group_flags_decode(struct state *s, struct byte_reader *b) {
+static int flags_decode(struct state *s, unsigned mask, struct byte_reader *b) {
         for (uint64_t n = byte_reader_uleb(b); n > 0; n--) {
                 struct group *g = groups_find_id(&s->groups, byte_reader_uleb(b));
                 const uint64_t flags = byte_reader_uleb(b);
 
-                if (!g || g->flags != 0 || flags == 0 || flags > _GROUP_FLAGS_ALL)
+                if (!g || (g->flags & mask) || flags == 0 || (flags & ~(uint64_t) mask))
                         return -EBADMSG;
-                g->flags = (unsigned) flags;
+                g->flags |= (unsigned) flags;
         }
         return 0;
+}
+
+bool group_flags_are_used(const struct state *s) {
+        return flags_walk(&s->groups, ~ROLE_FLAGS, /* w= */ NULL) > 0;
+}
+
+void group_flags_encode(const struct state *s, struct byte_writer *w) {
+        flags_encode(s, ~ROLE_FLAGS, w);
+}
+
+int group_flags_decode(struct state *s, struct byte_reader *b) {
+        return flags_decode(s, _GROUP_FLAGS_ALL & ~ROLE_FLAGS, b);
+}
+
+bool roles_are_used(const struct state *s) {
+        return flags_walk(&s->groups, ROLE_FLAGS, /* w= */ NULL) > 0;
+}
+
+void roles_encode(const struct state *s, struct byte_writer *w) {
+        flags_encode(s, ROLE_FLAGS, w);
+}
+
+int roles_decode(struct state *s, struct byte_reader *b) {
+        return flags_decode(s, ROLE_FLAGS, b);
 }

@@ -163,7 +163,12 @@ enum group_flag {
         GROUP_MIRRORED = 1 << 3,
         /* The group decides the results of jobs that name none (base/text/job-result.h). */
         GROUP_DECIDES_RESULTS = 1 << 4,
-        _GROUP_FLAGS_ALL = (1 << 5) - 1,
+        /* These four: state/groups/jobs/roles.h */
+        GROUP_OF_SENDER = 1 << 5,
+        GROUP_IS_SUCCESSOR = 1 << 6,
+        GROUP_HAS_WORKER = 1 << 7,
+        GROUP_HAS_WATCHER = 1 << 8,
+        _GROUP_FLAGS_ALL = (1 << 9) - 1,
 };
 
 enum group_leave {

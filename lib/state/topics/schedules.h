@@ -89,7 +89,7 @@ struct schedule_status {
         uint64_t last_offset, n_fired, n_missed;
         int64_t missed_ms;   /* the first of the occurrences that were missed last */
         uint64_t run_offset; /* of the last message that a user asked for */
-        /* Stored apart from the rest. It is zero unless the schedule has had no_overlap. */
+        /* Stored apart from the rest. Below feature level 14, it is zero unless the schedule has had no_overlap. */
         struct schedule_skips {
                 uint64_t n, n_in_row;
                 bool has_run; /* run_offset is valid even if it is 0 */

@@ -230,6 +230,38 @@ def test_a_cleanup_policy_deletes_no_letter_that_is_left(site):
     until(lambda: first_offset(LETTERS) == 1)
 
 
+OWN_WORKERS = {
+    "python": [sys.executable, "-c", f"import drmq; drmq.Queue('{LETTERS}').work(lambda job: None)"],
+    "node": ["node", "--input-type=module", "-e",
+             f"import {{ Queue }} from 'drmq'; await new Queue('{LETTERS}').work(() => {{}})"],
+    "shell": ["drmq-recv", LETTERS, "-g", "workers", "--exec", "true"],
+}
+
+
+@pytest.mark.parametrize("library", OWN_WORKERS)
+def test_an_ordinary_worker_consumes_its_letters(site, stack, library):
+    site.reject("export", "first")
+    site.ctl(f"topics alter {LETTERS} --cleanup acked --yes")
+    environment = os.environ | {"DRMQ_URL": site.node.url, "DRMQ_TOKEN": site.token} if library != "shell" else (
+        os.environ | {"DRMQ_BROKERS": site.node.brokers})
+    stack.callback(stack.enter_context(subprocess.Popen(OWN_WORKERS[library], env=environment, cwd=HERE)).kill)
+    until(lambda: json.loads(site.ctl(f"topics describe {LETTERS} --json"))["messages"] == 0)
+    site.ctl(f"topics delete {LETTERS} --yes")
+    assert LETTERS not in site.ctl("topics list").split()
+
+
+@both
+def test_a_group_with_on_dead_stays_a_watcher_beside_an_ordinary_worker(site, library):
+    site.send("export", "reject")
+    worker = site.start(library)
+    site.calls(1)
+    worker.terminate()
+    worker.wait(60)
+    site.queue._request("POST", f"/consumer-groups/workers/topics/{LETTERS}/receive", headers={"Drmq-Reader": "worker"})
+    site.ctl(f"topics delete {LETTERS} --yes")
+    assert LETTERS in site.ctl("topics list").split()
+
+
 def test_only_a_worker_can_create_the_topic(site):
     site.ctl("topics create inbox")
     site.ctl("acl allow shop write --topic inbox")

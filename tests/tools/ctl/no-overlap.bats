@@ -56,6 +56,35 @@ is_held() {
         is_held 2
 }
 
+@test "a commit finishes a job, unless another ordered group is still at it or the topic has a lease group" {
+        drmqctl topics create "$t" --partitions 1
+        drmqctl schedules add "$t" "$t" --every 1h --no-overlap
+        drmqctl schedules run "$t"
+        is_held 0
+        drmq-recv "$t" --ordered -g first -n 1
+        drmqctl schedules run "$t"
+        mkfifo finish
+        drmq-recv "$t" --ordered -g slow --exec 'touch running; [ -e finished ] || { cat finish; touch finished; }' 3>&- &
+        mirror=$!
+        wait_until test -e running
+        drmq-recv "$t" --ordered -g first -n 1
+        is_held 1
+        : >finish
+        wait_until has '.unfinished_job == null and .last_state == "ended"'
+        drmqctl topics alter "$t" --group leasing
+        is_held 1
+}
+
+@test "a schedule follows the declaration to a new group" {
+        drmqctl topics create "$t" --partitions 1 --cleanup acked --group old
+        drmqctl schedules add "$t" "$t" --every 1h --no-overlap
+        drmqctl topics alter "$t" --group new
+        drmqctl schedules run "$t"
+        is_held 0
+        drmq-recv "$t" -g new -n 1
+        drmqctl schedules run "$t"
+}
+
 @test "a dead, cancelled, purged or expired job is finished" {
         drmqctl schedules add "$t" "$t" --every 1h --no-overlap
         drmqctl schedules run "$t"

@@ -75,6 +75,30 @@ has_metric() { drmqctl metrics | grep -qx "$1"; }
         done
 }
 
+@test "the list shows the state of the last job, after the released columns" {
+        ends() { # STATE [OPTION]...
+                [ $# = 1 ] || run timeout 60 drmq-recv "$topic" -g workers -n 1 "${@:2}"
+                wait_until has "$topic" ".last_state == \"$1\""
+                drmqctl schedules run "$topic"
+        }
+        drmqctl topics create "$topic" --partitions 1 --cleanup acked --group workers
+        drmqctl schedules add "$topic" "$topic" --every 1h
+        has "$topic" '.last_state == null'
+        drmqctl schedules run "$topic"
+        [ "$(drmqctl schedules list "$topic" | cut -f 4,12)" = $'active\tready' ]
+        ends 'done' --exec true
+        ends ended -f %v
+        ends dead --exec 'exit 100'
+        ends retrying --backoff 1h:1h --exec false
+        drmqctl jobs cancel "$topic" 0:4
+        ends cancelled
+        run timeout 60 drmq-recv "$topic" -g workers -n 1 --exec 'exit 100'
+        wait_until drmqctl dlq retry workers "$topic" 0:5
+        has "$topic" '.last_state == "ready"'
+        ends 'done' --exec true
+        drmqctl schedules remove "$topic"
+}
+
 @test "an expression has a zone, a name is unique, and deleting the topic removes its schedules" {
         next=$(drmqctl schedules add nightly "$topic" --cron '0 3 * * *' --zone Europe/Berlin --json | jq -r .next)
         [ "$(TZ=Europe/Berlin date -d "$next" +%T)" = 03:00:00 ]

@@ -4,6 +4,7 @@
 # The scripts of the container deployment, without a container. tests/containers runs the image itself.
 
 load ../../lib/drmq
+load ../../lib/tls
 
 deploy=$BATS_TEST_DIRNAME/../../../deploy
 entry=$deploy/container/drmq-container
@@ -143,4 +144,56 @@ END
         run nsenter --preserve-credentials -U -m -t "$waiting" "$entry" health
         kill "$(<checking)"
         [[ $status == 1 && $output == *'has not started yet'* ]]
+}
+
+@test "the health check speaks TLS to a TLS port, and reads the table of sockets once" {
+        unshare -rm true || skip 'It needs user namespaces'
+        cd "$BATS_TEST_TMPDIR"
+        tls_setup
+        health() { nsenter --preserve-credentials -U -m -t "$waiting" "$entry" health; }
+        unshare -rm "$entry" drmqd --config /dev/null --data-dir data --listen "unix:$PWD/socket" "${tls_options[@]}" 2>log </dev/null 3>&- &
+        waiting=$!
+        wait_until drmqctl -b unix:socket leader
+        wait_until health
+        drmqctl -b unix:socket metrics | grep -x 'drmq_tls_handshake_failures_total 0'
+        kill "$waiting"
+        wait "$waiting"
+
+        # This node has no quorum, and 50 clients.
+        unshare -rm "$entry" drmqd --config /dev/null --node-id 1 --data-dir other --port 0 --listen "unix:$PWD/socket" \
+                --peers "2:unix:$PWD/absent" 2>log </dev/null 3>&- &
+        waiting=$!
+        wait_until grep -q 'Listening on 127.0.0.1' log
+        port=$(sed -n 's/.*Listening on 127.0.0.1:\([0-9]*\).*/\1/p' log)
+        # shellcheck disable=SC2034 # the connections stay open until the test ends
+        for _ in {1..50}; do exec {client}<>"/dev/tcp/127.0.0.1/$port"; done
+        run -1 nsenter --preserve-credentials -U -m -t "$waiting" bash -x "$entry" health
+        [[ $output == *'HTTP/1.1 503'* && $(grep -c /net/tcp <<<"$output") == 1 ]]
+}
+
+@test "a directory that cannot be read is reported, and a missing one is not" {
+        unshare -r true || skip 'It needs user namespaces'
+        cd "$BATS_TEST_TMPDIR"
+        # Without a mapping for its user, even root has no capabilities on files.
+        start() { # COMMAND...
+                : >log
+                CREDENTIALS_DIRECTORY=$PWD/secrets unshare -U "$entry" "$@" 2>log </dev/null 3>&- &
+                waiting=$!
+                wait_until grep -q 'Listening on' log
+                kill "$waiting"
+                wait "$waiting"
+                waiting=
+        }
+        node=(drmqd --config /dev/null --data-dir data --port 0 --listen "unix:$PWD/socket")
+        start "${node[@]}"
+        run ! grep 'Cannot read' log
+        mkdir -m 0 apply secrets
+        start "${node[@]}"
+        grep "Cannot read the directory $PWD/apply: Permission denied" log
+        for file in admin-password metrics-token cluster-secret tls-certificate; do
+                grep "Cannot read the directory $PWD/secrets: Permission denied.* $file " log
+        done
+        start drmq-gateway -b "unix:$PWD/socket" --listen 127.0.0.1:0
+        grep "Cannot read the directory $PWD/secrets: Permission denied.* tls-certificate " log
+        rmdir apply secrets
 }

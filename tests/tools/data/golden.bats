@@ -541,6 +541,24 @@ serves_store() { # NODE
         [ "$output" = abc ]
 }
 
+@test "a directory remembers the roles of groups" {
+        local DRMQ_BROKERS data
+
+        data=$(drmqd_dir roles)/data
+        mkdir "$(drmqd_dir roles)"
+        tar -C "$(drmqd_dir roles)" -xzf "$golden/roles/stopped.tar.gz"
+        run -0 drmqctl log dump "$data"
+        [[ $output == *'billing at sent/0 is declared by a sender'*'new at renamed/0 takes over'*'has a worker'* ]]
+        drmqctl log verify "$data"
+        as_of "$data" start_drmqd_as roles
+        export DRMQ_BROKERS=unix:${data%data}socket
+        deciders=$(for topic in sent renamed; do drmqctl jobs show "$topic" 0:0 --json; done | jq -r .group)
+        drmqctl topics delete dlq.old.renamed --yes
+        run drmqctl topics list
+        stop_drmqd roles
+        [[ $deciders == $'mail\nnew' && $output != *dlq.* ]]
+}
+
 @test "a directory remembers which group decides results" {
         local socket
 

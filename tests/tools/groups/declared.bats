@@ -164,6 +164,56 @@ await_round() {
         shows '.group == null'
 }
 
+decides() { drmqctl jobs show "$topic" "${2:-0:0}" --json | jq -e ".group == \"$1\""; } # GROUP [JOB]
+
+@test "a changed declaration takes over the results, also while the old workers go on" {
+        create --group old --partitions 1
+        drmq-send "$topic" --keep-result 1h first
+        drmq-recv "$topic" -g old -n 1 --exec 'echo old'
+        run --separate-stderr drmqctl topics alter "$topic" --group new
+        expect 0
+        silent
+        drmq-send "$topic" --keep-result 1h second
+        drmq-recv "$topic" -g old -n 1 --exec 'echo old'
+        decides new 0:1
+        drmq-recv "$topic" -g new -n 2 --exec 'echo new'
+        drmq-recv "drmq-results.$topic" -e -f '%k %v' | grep '^0:1' | cmp - <(echo '0:1 new')
+}
+
+@test "a changed declaration warns if it does not move the decision" {
+        # shellcheck disable=SC2034 # read by as()
+        TCP=$(<"$(drmqd_dir)/address")
+        add_user manager
+        drmqctl acl allow manager manage --topic "$topic" --group '*'
+        create --group old --partitions 1
+        send
+        run --separate-stderr as manager drmqctl topics alter "$topic" --group new
+        expect 0
+        says "group old still decides.*drmqctl groups delete old $topic"
+        decides old
+
+        drmqctl groups delete old "$topic" --yes
+        drmqctl topics alter "$topic" --group workers
+        decides workers
+        printf '[topic %s]\ncleanup = acked\ngroup = newer\n' "$topic" >file.conf
+        run --separate-stderr drmqctl apply file.conf
+        expect 0
+        says 'group workers still decides'
+        decides workers
+}
+
+@test "below feature level 14, a changed declaration only warns" {
+        local DRMQ_BROKERS
+
+        start_drmqd_as held --set cluster.feature_level=13
+        DRMQ_BROKERS=unix:$(drmqd_dir held)/socket
+        export DRMQ_BROKERS
+        create --group old
+        run --separate-stderr drmqctl topics alter "$topic" --group new
+        stop_drmqd held
+        says 'group old still decides'
+}
+
 @test "in a cluster, the group survives a failover, and groups delete removes it from all its topics" {
         cluster_setup
         cluster_start 3 --set groups.join_grace=off

@@ -30,6 +30,7 @@ export function SchedulesPage() {
           s.cron === null ? `every ${duration(s.every_ms)}` : `${s.cron} (${s.zone})`,
           s.next !== null && `next ${dateTime(s.next)}`,
           s.last !== null && `last ${dateTime(s.last)}`,
+          !!s.last_state && `last job: ${s.last_state}`,
           s.fired !== null && `fired ${plural(s.fired, "time")}`,
           !!s.missed && `missed ${count(s.missed)}`,
           !!s.no_overlap && "no overlap",
@@ -65,7 +66,7 @@ export function SchedulesPage() {
         title="Recurring jobs"
         list={schedules}
         text={(s) => `${s.name} ${s.topic} ${s.state}`}
-        rank={(s) => (s.problem ? 1 : 0)}
+        rank={(s) => (s.problem ? 2 : s.last_state === "dead" ? 1 : 0)}
         entry={entry}
         empty={<Empty icon="clock" title="No schedules" command="drmqctl schedules add nightly reports --cron '0 3 * * *' --value build" />}
       />

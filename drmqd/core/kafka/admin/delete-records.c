@@ -52,8 +52,12 @@ static int respond(struct kafka_call *call) {
                                 p->error = (*p->reply)->error == DRMQ_ERROR_NOT_PERMITTED
                                                    ? KAFKA_POLICY_VIOLATION
                                                    : kafka_partition_error((*p->reply)->error);
-                        partition_bounds(call->broker, p->id, &first, &next);
-                        p->offset = p->error == KAFKA_NONE ? (int64_t) first : -1;
+                        /* If the partition has left since, the requested offset is the best that is known. */
+                        if (p->error != KAFKA_NONE)
+                                p->offset = -1;
+                        else if (partition_bounds(call->broker, p->id, &first, &next) ==
+                                 DRMQ_ERROR_NONE)
+                                p->offset = (int64_t) first;
                 }
         return kafka_respond(call, q);
 }

@@ -35,6 +35,7 @@ struct fetch_partition {
         uint64_t id;
         int64_t asked_offset; /* offset moves on if the fetch is repeated */
         uint64_t redirect;    /* the node that the client should read from instead; 0: none */
+        bool is_left_out;     /* it has batches, but none of them fitted */
         bool is_follower;
 };
 
@@ -264,6 +265,7 @@ select_batches(const struct kafka_call *call, struct cursor *c, struct fetch_par
                 gap.data = NULL;
         }
 
+        p->is_left_out = is_full && p->records.n == 0;
         return gap.data ? pass_gap(call, c, p, &gap) : 0;
 }
 
@@ -358,6 +360,21 @@ static int follow_session(struct kafka_call *call) {
         return list_reported(call, session);
 }
 
+/* The native fetch has moved all partitions that it has read to the back of the session. Those that were left out keep
+ * their places, because only the first batch of a response may exceed the limits. */
+static void keep_places(const struct kafka_call *call) {
+        const struct fetch_request *q = call->body;
+        const struct fetch_session *session = find_session(call);
+
+        for (size_t i = q->n_topics; session && i-- > 0;)
+                for (size_t k = q->topics[i].n_partitions; k-- > 0;) {
+                        const struct fetch_partition *p = q->topics[i].partitions + k;
+
+                        if (p->is_left_out)
+                                fetch_entry_set_first(fetch_session_entry(session, p->id));
+                }
+}
+
 static int resolve(struct kafka_call *call);
 
 /* Repeats a full fetch whose new session has ended before the response. */
@@ -385,7 +402,7 @@ static int respond(struct kafka_call *call) {
 
         FOREACH_PARTITION(q, p) {
                 const Drmq__Proto__Error *e = NULL;
-                uint64_t first, next;
+                uint64_t first = 0, next = 0;
 
                 p->preferred_replica = p->redirect != 0 ? (int32_t) p->redirect : -1;
                 if (p->error == KAFKA_NONE && q->reply && p->redirect == 0)
@@ -401,9 +418,10 @@ static int respond(struct kafka_call *call) {
                 /* A follower may lag, so only the leader can say that an offset does not exist. */
                 if (p->error != KAFKA_NONE && p->is_follower)
                         p->error = KAFKA_NOT_LEADER_OR_FOLLOWER;
-                partition_bounds(call->broker, p->id, &first, &next);
                 /* The replica or the topic may have gone since it was read. */
-                if (p->error == KAFKA_NONE && next < (uint64_t) p->offset)
+                if (p->error == KAFKA_NONE &&
+                    (partition_bounds(call->broker, p->id, &first, &next) != DRMQ_ERROR_NONE ||
+                     next < (uint64_t) p->offset))
                         p->error = KAFKA_NOT_LEADER_OR_FOLLOWER;
                 p->high_watermark = p->error ? -1 : (int64_t) next;
                 p->stable_offset =
@@ -411,6 +429,7 @@ static int respond(struct kafka_call *call) {
                 p->first_offset = p->error ? -1 : (int64_t) first;
         }
 
+        keep_places(call);
         if (c.must_read_on) {
                 kafka_free_replies(call);
                 return kafka_sleep(

@@ -203,9 +203,12 @@ static void fill_result(const struct kafka_call *call,
                 result->message = row ? drmq_error_text(error) : reply->error_text;
                 return;
         }
-        partition_bounds(call->broker, le64_get(row->partition_id), &first, &next);
         result->base_offset = (int64_t) le64_get(row->base_offset);
-        result->first_offset = (int64_t) first;
+        result->first_offset =
+                partition_bounds(call->broker, le64_get(row->partition_id), &first, &next) ==
+                                DRMQ_ERROR_NONE
+                        ? (int64_t) first
+                        : -1;
         if (topic_policy_of(call->broker, le64_get(row->partition_id))->values[POLICY_TIMESTAMPS] ==
             TIMESTAMPS_APPEND)
                 result->append_ms = (int64_t) le64_get(row->append_time_ms);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/service/groups/declared.h"
 
+#include <stdio.h>
+
 #include "base/alloc.h"
 #include "base/companions.h"
 #include "base/text/job-result.h"
@@ -10,6 +12,7 @@
 #include "drmqd/core/service/topic-size.h"
 #include "state/groups/dead-letter.h"
 #include "state/groups/settings/reserved.h"
+#include "state/groups/jobs/roles.h"
 #include "state/topics/mirrors.h"
 #include "state/topics/topic-configs.h"
 
@@ -73,6 +76,48 @@ declared_check(const char *topic, Drmq__Proto__TopicSetting *const *settings, si
                         return "a topic of dead letters, results or steps cannot declare a group";
                 if (strlen(dead_letter_name(group, topic, letters)) > TOPIC_NAME_MAX)
                         return "the names of the group and the topic are together too long for a dead-letter topic";
+        }
+        return NULL;
+}
+
+bool declared_sets_role(const Drmq__Proto__TopicSetting *setting) {
+        return strncmp(setting->config, DECLARED_GROUP ".", strlen(DECLARED_GROUP ".")) == 0;
+}
+
+const char *declared_set_roles(const struct broker *b,
+                               const struct topic *t,
+                               const Drmq__Proto__TopicAlterRequest *q,
+                               bool may_write,
+                               struct topic_draft *d) {
+        char old[TOPIC_NAME_MAX + 1], name[TOPIC_NAME_MAX + 1];
+        char line[sizeof(DECLARED_REPLACES "=") + TOPIC_NAME_MAX];
+        bool declares = false;
+
+        if (q->mirror_epoch != 0)
+                return NULL;
+        for (size_t i = 0; i < q->n_setting; i++)
+                declares |= declared_by(q->setting[i]) != NULL;
+        (void) queue_config_string(t->policy.configs, DECLARED_GROUP, old, sizeof(old));
+        (void) queue_config_string(d->configs, DECLARED_GROUP, name, sizeof(name));
+        if (!streq(old, name) || (declares && may_write))
+                (void) config_text_change(d->configs, DECLARED_BY_SENDER);
+        if (streq(old, name))
+                return NULL;
+
+        (void) config_text_change(d->configs, DECLARED_REPLACES);
+        if (!old[0] || !name[0] || !may_write || streq(old, RESULT_GROUP_DEFAULT) ||
+            broker_metadata_state(b)->cluster.feature_level < FEATURE_LEVEL_ROLES)
+                return NULL;
+        (void) snprintf(line, sizeof(line), DECLARED_REPLACES "=%s", old);
+        return config_text_change(d->configs, line) < 0 ? "there are too many configs" : NULL;
+}
+
+const char *declared_rival(const struct shard *s, const struct topic *t, const char *group) {
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                const struct group *g = groups_deciding(s->state, t->partitions[i]->id);
+
+                if (g && !streq(g->name, group))
+                        return g->name;
         }
         return NULL;
 }

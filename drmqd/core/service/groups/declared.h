@@ -9,10 +9,14 @@
  *  I3  That wait lasts for groups.join_grace if nothing shows which group has the workers: the topic declares none, is not
  *      an SQS queue, and has no group with the libraries' default name.
  *  I4  I2 and I3 give way before they would make the cluster reject work.
+ *  I5  A changed declaration takes the decision from the group that was declared before, unless that is
+ *      RESULT_GROUP_DEFAULT. This needs the right to write to the topic, because the deciding group stores the results.
  */
 
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/node/core.h"
+
+struct topic_draft;
 
 /* Returns 0 if the partition may delete finished jobs, and otherwise the time in ms after which to ask again. */
 int64_t declared_wait_ms(const struct broker *b, const struct shard *s, const struct partition *p);
@@ -20,6 +24,16 @@ int64_t declared_wait_ms(const struct broker *b, const struct shard *s, const st
 const char *declared_check(const char *topic, Drmq__Proto__TopicSetting *const *settings, size_t n);
 /* Returns the group that the setting declares, or NULL. */
 const char *declared_by(const Drmq__Proto__TopicSetting *setting);
+/* Whether the setting is one of the lines that give the declared group a role. */
+bool declared_sets_role(const Drmq__Proto__TopicSetting *setting);
+/* I5. Updates those lines in @d, to which @q has been applied. Returns a problem, or NULL. */
+const char *declared_set_roles(const struct broker *b,
+                               const struct topic *t,
+                               const Drmq__Proto__TopicAlterRequest *q,
+                               bool may_write,
+                               struct topic_draft *d);
+/* Returns a group other than @group that decides a partition of @t on this shard, or NULL. */
+const char *declared_rival(const struct shard *s, const struct topic *t, const char *group);
 /* Before the group is deleted from the first @n partitions, removes the declarations that would bring it back. Returns
  * true if the request has failed or is deferred. */
 bool declared_withdraw(struct request *r, const Drmq__Proto__GroupChangeRequest *q, size_t n);

@@ -12,6 +12,7 @@
 #include "drmqd/core/groups/settings.h"
 #include "drmqd/core/groups/slots.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/declared.h"
 #include "drmqd/core/service/service.h"
 #include "state/groups/settings/group-stored.h"
 #include "state/groups/settings/reserved.h"
@@ -392,8 +393,14 @@ static void store(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
 static void on_applied(struct group_ask *ask, int error, _unused_ const uint8_t *results) {
         _cleanup_(group_call_freep) struct group_call *call =
                 CONTAINER_OF(ask, struct group_call, ask);
-        const Drmq__Proto__GroupAlterResponse answer = DRMQ__PROTO__GROUP_ALTER_RESPONSE__INIT;
+        Drmq__Proto__GroupAlterResponse answer = DRMQ__PROTO__GROUP_ALTER_RESPONSE__INIT;
+        const Drmq__Proto__GroupAlterRequest *q = call->message;
+        const struct request *r = call->request;
+        const struct topic *t =
+                error < 0 ? NULL : state_topic(broker_metadata_state(r->broker), q->queue);
 
+        if (t && r->conn && conn_may(r->conn, RIGHT_ALTER_CONFIGS, RESOURCE_TOPIC, t->name))
+                answer.deciding_group = (char *) (declared_rival(call->shard, t, q->group) ?: "");
         if (error < 0)
                 group_call_fail(call, error);
         else
@@ -401,7 +408,8 @@ static void on_applied(struct group_ask *ask, int error, _unused_ const uint8_t 
 }
 
 /* The shard would get the settings anyway, but the caller waits until it has them. */
-static void apply_on_shard(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
+static void apply_on_shard(struct request *r, Drmq__Proto__GroupAlterRequest *owned) {
+        _cleanup_(message_freep) Drmq__Proto__GroupAlterRequest *q = owned;
         const struct topic *queue = state_topic(broker_metadata_state(r->broker), q->queue);
         struct shard *s = lead(r, q->shard); /* which may free the request */
         struct group_call *call;
@@ -421,6 +429,7 @@ static void apply_on_shard(struct request *r, const Drmq__Proto__GroupAlterReque
                 (void) queues_log_topic(r->broker, s, queue);
         else if (!q->queue[0])
                 settings_log(r->broker, s, q->group, /* ids= */ NULL, 0);
+        call->message = TAKE_PTR(q);
 }
 
 void handle_group_alter(struct request *r) {
@@ -446,7 +455,7 @@ void handle_group_alter(struct request *r) {
         else if (is_change)
                 store(r, q);
         else if (q->shard != SHARD_METADATA)
-                apply_on_shard(r, q);
+                apply_on_shard(r, TAKE_PTR(q));
         else if (!request_await_news(r, handle_group_alter))
                 (q->with_queues ? answer_queues : answer_settings)(r, q->group);
 }

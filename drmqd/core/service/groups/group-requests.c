@@ -11,6 +11,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/groups/dead-letter.h"
+#include "drmqd/core/groups/letter-readers.h"
 #include "drmqd/core/groups/pauses.h"
 #include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/node/core.h"
@@ -620,6 +621,7 @@ void handle_group_join(struct request *r) {
         join_log_confirms(call);
         for (size_t i = 0; i < call->n; i++) /* join_sort_single() has reordered them */
                 ids[i] = q->partition[i]->partition_id;
+        (void) letter_reader_log(r->broker, call->shard, q, ids, call->n);
         join_log_settings(r->broker, call->shard, q->group, ids, call->n);
         (void) pauses_log(r->broker, call->shard, q->group, ids, call->n);
         join_note_members(TAKE_PTR(call));

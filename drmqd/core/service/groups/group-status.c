@@ -23,6 +23,7 @@
 #include "drmqd/core/shard/lag.h"
 #include "drmqd/core/service/groups/group-starts.h"
 #include "state/groups/leases/attempts.h"
+#include "state/groups/jobs/roles.h"
 #include "state/groups/dispatch/group-keys.h"
 
 #define ROWS_MAX 4096u
@@ -147,6 +148,7 @@ static int listing_add_group(struct listing *l, struct group *g) {
         row->status.n_delayed = counts.n_delayed + counts.n_retrying;
         row->status.n_retrying = counts.n_retrying;
         row->status.n_unstable = counts.n_unstable;
+        row->status.is_ordinary = group_is_ordinary(g);
         if (l->ages && counts.n_ready > 0)
                 row->status.oldest_due_ms = ages_of_group_ms(l->ages, g);
         row->status.n_dying = g->n_waiting[WAITING_DYING];

@@ -7,6 +7,7 @@
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/service/jobs/job-call.h"
 #include "drmqd/core/service/jobs/result-index.h"
+#include "state/groups/jobs/roles.h"
 
 /* The list of a block holds the four fields of the terms for each job. */
 #define TERMS_FIELDS 4u
@@ -143,6 +144,17 @@ bool job_is_finished(struct group *g, uint64_t offset) {
         return offset < g->first_offset || offsets_has(&g->done, offset);
 }
 
+const char *job_state_name(enum job_state state) {
+        static const char *const names[JOBS_NONE + 1] = {
+                [JOBS_READY] = "ready",
+                [JOBS_DELAYED] = "delayed",
+                [JOBS_RETRYING] = "retrying",
+                [JOBS_RUNNING] = "running",
+        };
+
+        return names[state];
+}
+
 bool job_group_is_present(const struct shard *s, const struct group *g) {
         return g->members.n_nodes > 0 || receivers_count(s, g) > 0;
 }
@@ -151,28 +163,13 @@ bool job_group_is_provisional(const struct group *g) {
         return !(g->flags & GROUP_DECIDES_RESULTS) && !streq(g->name, RESULT_GROUP_DEFAULT);
 }
 
-static struct group *first_group(const struct shard *s, uint64_t partition_id) {
+struct group *job_deciding_group(const struct shard *s, uint64_t partition_id, uint64_t group) {
         const struct partition *p = state_partition(s->state, partition_id);
 
-        return p ? groups_first_of(&s->state->groups, p) : NULL;
-}
-
-struct group *job_default_group(const struct shard *s, uint64_t partition_id) {
-        struct group *oldest = NULL;
-
-        for (struct group *g = first_group(s, partition_id); g; g = group_next_of(g)) {
-                if (streq(g->name, RESULT_GROUP_DEFAULT))
+        if (group == 0 || !p)
+                return groups_deciding(s->state, partition_id);
+        for (struct group *g = groups_first_of(&s->state->groups, p); g; g = group_next_of(g))
+                if (job_group_hash(g->name) == group)
                         return g;
-                if (!oldest || g->id < oldest->id)
-                        oldest = g;
-        }
-        return oldest;
-}
-
-struct group *job_deciding_group(const struct shard *s, uint64_t partition_id, uint64_t group) {
-        for (struct group *g = first_group(s, partition_id); g; g = group_next_of(g))
-                if (group != 0 ? job_group_hash(g->name) == group
-                               : g->flags & GROUP_DECIDES_RESULTS)
-                        return g;
-        return group != 0 ? NULL : job_default_group(s, partition_id);
+        return NULL;
 }

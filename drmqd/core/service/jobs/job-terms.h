@@ -8,6 +8,7 @@
 
 #include "batch/batch.h"
 #include "drmqd/core/conn/request.h"
+#include "state/groups/jobs/jobs.h"
 
 struct group;
 struct shard;
@@ -34,11 +35,11 @@ int job_terms_get(struct request *r,
                   struct job_terms *ret);
 
 bool job_is_finished(struct group *g, uint64_t offset);
+/* Returns NULL for a job that has ended. */
+const char *job_state_name(enum job_state state);
 /* Whether the group has a worker, or a job that is running. */
 bool job_group_is_present(const struct shard *s, const struct group *g);
 /* Whether a deciding group does so only because it is the oldest, and has stored no result yet. */
 bool job_group_is_provisional(const struct group *g);
-/* Returns the default group of base/text/job-result.h, or NULL if the partition has no group. */
-struct group *job_default_group(const struct shard *s, uint64_t partition_id);
 /* Returns the group that decides a job whose terms have @group, or NULL if it does not exist. */
 struct group *job_deciding_group(const struct shard *s, uint64_t partition_id, uint64_t group);

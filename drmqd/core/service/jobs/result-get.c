@@ -125,12 +125,6 @@ static void respond_many(struct job_call *call) {
 
 /* Frees the call. @g is NULL if the group has not begun. */
 static void respond_pending(struct job_call *call, struct group *g, uint64_t offset) {
-        static const char *const names[JOBS_NONE + 1] = {
-                [JOBS_READY] = "ready",
-                [JOBS_DELAYED] = "delayed",
-                [JOBS_RETRYING] = "retrying",
-                [JOBS_RUNNING] = "running",
-        };
         Drmq__Proto__ResultGetResponse answer = DRMQ__PROTO__RESULT_GET_RESPONSE__INIT;
         const struct lease *l = g ? group_lease(g, offset) : NULL;
         const struct waiting *w = g ? group_waiting(g, offset) : NULL;
@@ -148,7 +142,7 @@ static void respond_pending(struct job_call *call, struct group *g, uint64_t off
         answer.attempt = 1 + (l ? l->n_failures : w ? waiting_n_failures(w) : 0);
         answer.n_snoozes = g ? snoozes_of(g, offset) : 0;
         if (g)
-                answer.status = (char *) (names[job_state(g, offset)] ?: "");
+                answer.status = (char *) (job_state_name(job_state(g, offset)) ?: "");
         if (g && !filter_hides_group(call->request->conn, g->name, g->partition->id))
                 answer.last_error = failures_text(g, offset, error);
         request_answer(call->request, &answer, NULL, 0, &progress, progress.size > 0);

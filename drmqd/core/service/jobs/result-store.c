@@ -29,6 +29,7 @@
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/service/jobs/steps.h"
 #include "drmqd/core/service/service.h"
+#include "state/groups/jobs/roles.h"
 #include "drmqd/core/service/step-backlog.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "proto/table.h"
@@ -236,7 +237,7 @@ static bool decides(struct result_store *x,
                                               le64_get(x->rows[item - x->items].first_offset));
                         return true;
                 }
-                item->establishes = g == job_default_group(x->shard, source->id);
+                item->establishes = g == groups_default(x->shard->state, source->id);
         }
         if (!item->establishes)
                 report_dropped(x, source, g, decider, /* is_named= */ item->group != 0);
@@ -540,7 +541,7 @@ static const struct group *find_incumbent(struct broker *b, const struct topic *
                 return NULL;
         for (uint32_t i = 0; i < t->n_partitions; i++) {
                 const struct shard *s = broker_find_shard(b, broker_shard_of(b, t->partitions[i]));
-                const struct group *g = s ? job_default_group(s, t->partitions[i]->id) : NULL;
+                const struct group *g = s ? groups_default(s->state, t->partitions[i]->id) : NULL;
 
                 if (g && streq(g->name, RESULT_GROUP_DEFAULT))
                         return NULL;

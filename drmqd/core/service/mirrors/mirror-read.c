@@ -13,6 +13,7 @@
 #include "state/groups/jobs/jobs-moved.h"
 #include "state/groups/positions/starts.h"
 #include "state/groups/settings/reserved.h"
+#include "state/groups/jobs/roles.h"
 
 /* A response is ended after the partition with which it reaches about this size. */
 #define READ_BYTES ((size_t) 1 << 20)
@@ -132,11 +133,13 @@ static void read_progress(struct reading *x, struct group *g, Drmq__Proto__Mirro
 }
 
 static int age_compare(const void *a, const void *b) {
-        return CMP((*(struct group *const *) a)->id, (*(struct group *const *) b)->id);
+        const struct group *x = *(struct group *const *) a, *y = *(struct group *const *) b;
+
+        return CMP(group_yields(x), group_yields(y)) ?: CMP(x->id, y->id);
 }
 
-/* Returns the partition's lease groups, oldest first. The target creates them in that order, so the same group
- * decides results there by default (base/text/job-result.h). */
+/* Returns the partition's lease groups, oldest first, and those that yield last. The target creates them in that order,
+ * so the same group decides results there by default (state/groups/jobs/roles.h). */
 static struct group **groups_by_age(struct reading *x, const struct partition *p, size_t *ret_n) {
         struct group **all = NULL;
         size_t n = 0, n_allocated = 0;

@@ -6,8 +6,6 @@
 #include "drmqd/core/groups/delay-limits.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/jobs/id-guard.h"
-#include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/record-rules.h"
 #include "state/topics/schedule-message.h"
 
@@ -166,20 +164,4 @@ enum schedule_problem schedule_check(struct broker *b,
             !quota_allows_write(b, schedule_user(b, x)))
                 return SCHEDULE_OVER_QUOTA;
         return problem;
-}
-
-uint64_t schedule_unfinished_end(const struct shard *s,
-                                 const struct schedule *x,
-                                 const struct schedule_status *status) {
-        struct group *g;
-
-        if (!x->no_overlap || !state_partition(s->state, x->partition_id))
-                return 0;
-        g = job_deciding_group(s, x->partition_id, /* group= */ 0);
-        if (status->n_fired > 0 && job_is_unfinished(s, x->partition_id, g, status->last_offset))
-                return status->last_offset + 1;
-        if ((status->skips.has_run || status->run_offset > 0) &&
-            job_is_unfinished(s, x->partition_id, g, status->run_offset))
-                return status->run_offset + 1;
-        return 0;
 }

@@ -53,7 +53,3 @@ enum schedule_problem schedule_check(struct broker *b,
                                      const struct schedule_status *status,
                                      int64_t now_ms,
                                      struct schedule_timing *ret);
-/* With no_overlap, returns the offset of the schedule's unfinished job plus 1. Otherwise, or without one, returns 0. */
-uint64_t schedule_unfinished_end(const struct shard *s,
-                                 const struct schedule *x,
-                                 const struct schedule_status *status);

@@ -9,6 +9,7 @@
 #include "batch/partitioner.h"
 #include "drmqd/core/conn/trial.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/schedules/last-job.h"
 #include "drmqd/core/service/schedules/scheduler.h"
 #include "drmqd/core/service/service.h"
 #include "state/topics/schedule-message.h"
@@ -141,7 +142,8 @@ static void describe_status(struct broker *b,
         m->missed_ms = status.missed_ms;
         m->n_skipped = status.skips.n;
         m->n_skipped_in_row = status.skips.n_in_row;
-        m->unfinished_end = schedule_unfinished_end(s, x, &status);
+        m->unfinished_end = schedule_unfinished_end(b, s, x, &status);
+        m->last_state = (char *) schedule_last_state(b, s, x, &status);
         if (x->no_overlap && (status.skips.has_run || status.run_offset > 0))
                 m->run_end = status.run_offset + 1;
 }

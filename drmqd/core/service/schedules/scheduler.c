@@ -11,6 +11,7 @@
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/schedules/last-job.h"
 #include "drmqd/core/service/schedules/firing.h"
 
 /* Schedules are reviewed in turn, for removals, new or solved problems, and jumps of the clock. */
@@ -203,7 +204,8 @@ static bool plan_examine(struct scheduler *sc,
                           p,
                           !x->is_paused && problem == SCHEDULE_OK &&
                                   item->status.skips.n_in_row >= SKIPS_NOTICED &&
-                                  schedule_unfinished_end(sc->shard, x, &item->status) > 0);
+                                  schedule_unfinished_end(sc->broker, sc->shard, x, &item->status) >
+                                          0);
         plan_queue(sc,
                    p,
                    x->is_paused || problem != SCHEDULE_OK        ? SCHEDULE_NEVER_MS
@@ -385,7 +387,7 @@ static enum firing_kind advance(const struct scheduler *sc,
         if (!schedule_advance(timing, status, now_ms, n_steps))
                 return FIRING_STATUS;
         item->n_missed = status->n_missed - old.n_missed;
-        if (schedule_unfinished_end(sc->shard, item->schedule, &old) == 0) { /* I4 */
+        if (schedule_unfinished_end(sc->broker, sc->shard, item->schedule, &old) == 0) { /* I4 */
                 status->skips.n_in_row = 0;
                 return FIRING_OCCURRENCE;
         }
@@ -436,7 +438,8 @@ void scheduler_run(struct scheduler *sc,
                 .schedule = x,
                 .status = schedule_status_of(sc->shard->state, x),
         };
-        const uint64_t unfinished_end = schedule_unfinished_end(sc->shard, x, &item.status);
+        const uint64_t unfinished_end =
+                schedule_unfinished_end(sc->broker, sc->shard, x, &item.status);
         const struct access_user *caller = conn_grants(r->conn).user;
         const enum schedule_problem problem =
                 quota_allows_write(sc->broker, caller)
@@ -464,7 +467,9 @@ void scheduler_run(struct scheduler *sc,
                              sc->run_partition,
                              unfinished_end - 1);
         else {
-                item.status.skips.has_run |= x->no_overlap;
+                item.status.skips.has_run |=
+                        x->no_overlap || broker_metadata_state(sc->broker)->cluster.feature_level >=
+                                                 FEATURE_LEVEL_ROLES;
                 item.status.skips.n_in_row = 0;
                 quota_charge_write(sc->broker, caller, schedule_cost(x));
                 sc->run = r;

@@ -5,6 +5,7 @@
 #include "state/groups/group-internal.h"
 #include "state/groups/dispatch/group-keys.h"
 #include "state/groups/jobs/job-ids-internal.h"
+#include "state/groups/jobs/roles.h"
 #include "state/operation.h"
 
 /* I3. The end of the predecessor's lease normally ends this delay early. */
@@ -146,17 +147,10 @@ const struct job_record *job_predecessor(const struct job_ids *x,
 }
 
 static const char *default_group(const struct groups *gs, uint64_t partition_id) {
-        const struct partition *p =
-                state_partition(CONTAINER_OF(gs, struct state, groups), partition_id);
-        const struct group *oldest = NULL;
+        const struct group *g =
+                groups_deciding(CONTAINER_OF(gs, struct state, groups), partition_id);
 
-        for (const struct group *g = groups_first_of(gs, p); g; g = group_next_of(g)) {
-                if (g->flags & GROUP_DECIDES_RESULTS)
-                        return g->name;
-                if (!oldest || g->id < oldest->id)
-                        oldest = g;
-        }
-        return oldest ? oldest->name : "";
+        return g ? g->name : "";
 }
 
 uint64_t

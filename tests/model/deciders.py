@@ -1,0 +1,85 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Changes the groups of a topic at random, and compares the group that decides with the model."""
+import json
+import random
+
+import waiting
+from cluster import LIMIT, USERS, Cluster
+from interfaces import HOUR_MS, Http
+from rules import Groups, require
+
+WRITER, MANAGER = USERS[0], "mallory"  # the second may alter a topic, but not write to it
+NAMES = "workers", "billing", "billing", "mail", "mail", "audit"
+EXAMPLES, STEPS = 16, 7
+
+
+class Example:
+    def __init__(self, cluster: Cluster, http: Http, topic: str) -> None:
+        self.cluster, self.http, self.topic = cluster, http, topic
+        self.model = Groups()
+        self.history: list[str] = []
+
+    def tool(self, user: str, *arguments: str) -> tuple[str, str]:
+        done = self.cluster.tool(user, "drmqctl", *arguments)
+        require(done.returncode == 0, f"drmqctl {arguments}: {done.stderr}")
+        return done.stdout, done.stderr
+
+    def create(self, name: str, creator: str) -> None:
+        headers = {"Authorization": f"Bearer {self.cluster.tokens[WRITER]}"}
+        headers |= {"Drmq-Only-Sends": "1"} if creator == "sender" else {}
+        body = {"num_partitions": 1} | ({"group": name} if creator != "nobody" else {})
+        require(self.cluster.request("POST", f"/topics/{self.topic}", body, headers)[0] == 201, "Cannot create a topic")
+        if creator != "nobody":
+            self.model.declare(name, is_sender=creator == "sender")
+        self.tool(WRITER, "schedules", "add", self.topic, self.topic, "--every=100d", "--no-overlap")
+        self.tool(WRITER, "schedules", "run", self.topic)
+
+    def join(self, name: str) -> None:
+        """The group takes the only job, and never finishes it."""
+        self.http.call(WRITER, "POST", f"/consumer-groups/{name}/topics/{self.topic}/receive", {"lease_ms": HOUR_MS})
+        self.model.join(name)
+
+    def declare(self, name: str, user: str) -> None:
+        user = WRITER if name == "workers" else user
+        _, warning = self.tool(user, "topics", "alter", self.topic, "--group", name)
+        rival = self.model.declare(name, may_write=user == WRITER)
+        require(f"group {rival} still decides" in warning if rival else not warning, f"{rival} decides: {warning!r}")
+
+    def delete(self, name: str) -> None:
+        if name in self.model.by_age:
+            self.tool(WRITER, "groups", "delete", name, self.topic, "--yes")
+            self.model.delete(name)
+
+    def commit(self) -> None:
+        """An ordered group finishes the job."""
+        if not self.model.has_commit:
+            done = self.cluster.tool(WRITER, "drmq-recv", self.topic, "--ordered", "-g", "ordered", "-n", 1)
+            require(done.returncode == 0, done.stderr)
+            self.model.has_commit = True
+
+    def view(self) -> tuple[str | None, bool]:
+        job, _ = self.tool(WRITER, "jobs", "show", self.topic, "0:0", "--json")
+        schedule, _ = self.tool(WRITER, "schedules", "list", self.topic, "--json")
+        return json.loads(job)["group"], json.loads(schedule)["unfinished_job"] is None
+
+    def do(self, operation: str, *arguments: str) -> None:
+        self.history.append(f"{operation}{arguments}")
+        getattr(self, operation)(*arguments)
+        expected = self.model.decider(), self.model.counts_commit()
+        waiting.until(lambda: self.view() == expected, LIMIT, lambda: f"{self.history}: {self.view()}, not {expected}")
+
+
+def run(cluster: Cluster, http: Http, seed: int) -> None:
+    rng = random.Random(seed)
+    cluster.admin("users", "add", MANAGER, "--no-password")
+    for kind in "--topic", "--group":
+        cluster.admin("acl", "allow", MANAGER, "manage", kind, "*")
+    (cluster.directory / MANAGER).write_text(cluster.admin("tokens", "create", MANAGER).strip())
+    cluster.await_metadata()
+    for number in range(EXAMPLES):
+        example = Example(cluster, http, f"deciders{number}")
+        example.do("create", rng.choice(NAMES), rng.choice(["nobody", "sender", "sender", "administrator"]))
+        for name in rng.choices(NAMES, k=STEPS):
+            steps: list[tuple[str, ...]] = [
+                ("join", name), ("declare", name, WRITER), ("declare", name, MANAGER), ("delete", name), ("commit",)]
+            example.do(*rng.choices(steps, weights=[3, 3, 1, 3, 1])[0])
