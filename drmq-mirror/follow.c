@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/companions.h"
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/text/plural.h"
@@ -40,6 +41,7 @@ struct follower {
         int error, groups_error;                    /* of the last round */
         char problem[MIRROR_TEXT_MAX], groups_problem[MIRROR_TEXT_MAX];
         char uncovered[MIRROR_TEXT_MAX]; /* a sentence that names the topics that are not copied */
+        char late_problem[MIRROR_TEXT_MAX]; /* for mirrored.refused_check */
         size_t n_missing; /* topics that were named, and that the source lacked at the start */
         bool is_checked; /* the last round has written a snapshot with all that a promotion requires */
         bool has_caught_up, has_promoted;
@@ -61,8 +63,9 @@ static bool topic_has_reached(const struct mirrored *t, bool is_goal) {
 
 static bool is_caught_up(struct engine *m, bool is_goal) {
         TOPICS_FOREACH(m, t)
-        if (t->source && !t->source->problem &&
-            (t->phase == TOPIC_NEW || (t->phase == TOPIC_ACTIVE && !topic_has_reached(t, is_goal))))
+        if (t->purged_usec > 0 || (t->source && !t->source->problem &&
+                                   (t->phase == TOPIC_NEW ||
+                                    (t->phase == TOPIC_ACTIVE && !topic_has_reached(t, is_goal)))))
                 return false;
         return !m->needs_refresh;
 }
@@ -105,6 +108,31 @@ static bool is_promotion_waiting(struct engine *m) {
 
 /* ---- Reports ---- */
 
+/* Fills in the report of a topic that has no mirror on the target, or withdraws an earlier one. */
+static void describe_uncopied(struct mirrored *t,
+                              bool is_last,
+                              Drmq__Proto__MirrorReport *report,
+                              Drmq__Proto__MirrorSource *source) {
+        t->is_reported_uncopied = topic_is_uncopied(t);
+        drmq__proto__mirror_report__init(report);
+        topic_describe_source(t, source);
+        report->topic = t->name;
+        report->source = source;
+        report->is_last = is_last || !t->is_reported_uncopied;
+        if (report->is_last)
+                return;
+        for (uint32_t i = 0; i < t->source->n_partitions; i++) {
+                const struct source_partition *p = t->source->partitions[i];
+
+                report->lag += (uint64_t) MAX(p->high_watermark - p->start_offset, INT64_C(0));
+        }
+        report->stalled_ms = stalls_of_messages(t) / USEC_PER_MSEC;
+        if (t->phase == TOPIC_STOPPED)
+                report->problem = t->error ?: (char *) "out of memory";
+        else
+                report->problem = (char *) (t->source->problem ?: stalls_describe(t) ?: "");
+}
+
 static void describe(struct follower *f, struct mirrored *t, Drmq__Proto__MirrorReport *report) {
         const char *problem = f->problem[0] ? f->problem : topic_problem(t);
         const usec_t now = now_monotonic_usec();
@@ -128,41 +156,105 @@ static void describe(struct follower *f, struct mirrored *t, Drmq__Proto__Mirror
         report->epoch = t->epoch;
         report->lag_ms = (now - t->caught_up_usec) / USEC_PER_MSEC;
         report->progress_lag_ms = (now - t->progress_usec) / USEC_PER_MSEC + 1;
-        report->problem = (char *) (problem ?: "");
+        if (!problem && t->check != 0 && t->check == t->refused_check)
+                problem = f->late_problem;
+        report->stalled_ms = stalls_of_messages(t) / USEC_PER_MSEC;
+        report->progress_stalled_ms = stalls_of_groups(t) / USEC_PER_MSEC;
+        report->problem = (char *) (problem ?: t->companion_problem ?: stalls_describe(t) ?: "");
         report->check = report->lag > 0               ? t->check
                         : f->is_checked && is_settled ? t->held_check
                                                       : 0;
         f->mirror->n_left += report->lag;
 }
 
-static int send_reports(struct follower *f, bool is_last) {
-        _cleanup_(mem_freep) Drmq__Proto__MirrorReport *reports =
-                new (Drmq__Proto__MirrorReport, MIRROR_TOPICS_MAX);
-        Drmq__Proto__MirrorReportRequest q = DRMQ__PROTO__MIRROR_REPORT_REQUEST__INIT;
-        Drmq__Proto__MirrorReport *pointers[MIRROR_TOPICS_MAX];
-        struct engine *m = f->mirror;
-        int r = reports ? 0 : -ENOMEM;
+/* This keeps a queue from being promoted without its dead letters, results or steps. */
+static void note_lost_companion(const struct mirrored *t) {
+        const char *name = t->mirror->is_native ? companion_origin(t->name) : NULL;
+        struct mirrored *queue = name ? topic_of_node(map_find(&t->mirror->topics, name)) : NULL;
 
+        if (queue && !queue->companion_problem)
+                queue->companion_problem =
+                        mem_asprintf("topic %s, which belongs to it, is not being copied", t->name);
+}
+
+/* The contents of one request. */
+struct reports {
+        Drmq__Proto__MirrorReport copied[MIRROR_TOPICS_MAX], uncopied[MIRROR_TOPICS_MAX];
+        Drmq__Proto__MirrorReport *copied_pointers[MIRROR_TOPICS_MAX],
+                *uncopied_pointers[MIRROR_TOPICS_MAX];
+        Drmq__Proto__MirrorSource sources[MIRROR_TOPICS_MAX];
+};
+
+/* Returns a topic that has just been found to be impossible to copy, or NULL. */
+static const struct mirrored *add_uncopied(struct engine *m,
+                                           bool is_last,
+                                           struct reports *all,
+                                           Drmq__Proto__MirrorReportRequest *q) {
+        const struct mirrored *late = NULL;
+
+        TOPICS_FOREACH(m, t)
+        t->companion_problem = mem_free(t->companion_problem);
+        TOPICS_FOREACH(m, t) {
+                Drmq__Proto__MirrorReport *report = all->uncopied + q->n_uncopied;
+                const bool was_reported = t->is_reported_uncopied;
+
+                if (q->n_uncopied == MIRROR_TOPICS_MAX || (!was_reported && !topic_is_uncopied(t)))
+                        continue;
+                describe_uncopied(t, is_last, report, all->sources + q->n_uncopied);
+                q->uncopied[q->n_uncopied++] = report;
+                if (report->problem[0])
+                        note_lost_companion(t);
+                if (report->problem[0] && !was_reported)
+                        late = t;
+        }
+        return late;
+}
+
+/* A promotion that has already chosen its topics could not know of @late, so it is not confirmed. */
+static void refuse_checks(struct follower *f, const struct mirrored *late) {
+        (void) snprintf(f->late_problem,
+                        sizeof(f->late_problem),
+                        "topic %s has appeared in the source, and cannot be copied",
+                        late->name);
+        TOPICS_FOREACH(f->mirror, t)
+        t->refused_check = t->check;
+}
+
+static int send_reports(struct follower *f, bool is_last) {
+        _cleanup_(mem_freep) struct reports *all = new (struct reports, 1);
+        Drmq__Proto__MirrorReportRequest q = DRMQ__PROTO__MIRROR_REPORT_REQUEST__INIT;
+        struct engine *m = f->mirror;
+        const struct mirrored *late;
+        int r = 0;
+
+        if (!all)
+                return -ENOMEM;
+        stalls_update(m);
         m->n_left = 0;
-        q.report = pointers;
+        q.report = all->copied_pointers;
+        q.uncopied = all->uncopied_pointers;
+        late = add_uncopied(m, is_last, all, &q);
         TOPICS_FOREACH(m, t) {
                 _cleanup_(message_freep) Drmq__Proto__MirrorsResponse *response = NULL;
 
                 if (r < 0)
                         break;
                 if (t->phase == TOPIC_ACTIVE && !t->needs_adoption) {
-                        pointers[q.n_report] = reports + q.n_report;
-                        describe(f, t, reports + q.n_report);
-                        reports[q.n_report++].is_last = is_last;
+                        q.report[q.n_report] = all->copied + q.n_report;
+                        describe(f, t, q.report[q.n_report]);
+                        q.report[q.n_report++]->is_last = is_last;
                 }
-                if (q.n_report == 0 || (q.n_report < MIRROR_TOPICS_MAX && map_next(&t->by_name)))
+                if (q.n_report + q.n_uncopied == 0 ||
+                    (q.n_report < MIRROR_TOPICS_MAX && map_next(&t->by_name)))
                         continue;
                 r = native_call(
                         m->target, ROSTER_SHARD_METADATA, FRAME_MIRROR_REPORT, &q, &response);
                 if (r >= 0)
                         topics_take_states(m, response);
-                q.n_report = 0;
+                q.n_report = q.n_uncopied = 0;
         }
+        if (late)
+                refuse_checks(f, late);
         return r;
 }
 
@@ -229,6 +321,7 @@ static int read_offsets(struct engine *m) {
                         t->caught_up_usec = MAX(t->caught_up_usec, t->mark_usec);
                         t->mark_usec = now;
                 }
+                m->needs_refresh |= topic_is_purge_due(t);
                 if (t->phase == TOPIC_ACTIVE && t->target->problem)
                         topic_stop(t, "it cannot be read on the target: %s", t->target->problem);
                 PAIRS_FOREACH(t, p) {

@@ -376,6 +376,19 @@ const char *hold_problem(const struct engine *m, usec_t after_usec) {
         return NULL;
 }
 
+const struct mirrored *hold_awaited_topic(const struct engine *m) {
+        TOPICS_FOREACH(m, t) {
+                if (!m->hold.is_pending || !is_covered(t))
+                        continue;
+                if (t->phase == TOPIC_NEW || !topic_pair(t, t->source->n_partitions - 1))
+                        return t;
+                PAIRS_FOREACH(t, p)
+                if (MAX(p->copied, INT64_C(0)) < p->cut)
+                        return t;
+        }
+        return NULL;
+}
+
 void hold_list_uncovered(const struct engine *m, struct name_list *ret) {
         *ret = hold_is_used(m) && copies_steps(m) ? m->source->unselected : (struct name_list){};
         TOPICS_FOREACH(m, t)

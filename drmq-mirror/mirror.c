@@ -224,6 +224,8 @@ void mirror_done(struct engine *m) {
                 mem_free(t->group_problem);
                 mem_free(t->earlier_problem);
                 mem_free(t->origin);
+                mem_free(t->stall);
+                mem_free(t->companion_problem);
                 mem_free(t);
         }
         if (m->target) {

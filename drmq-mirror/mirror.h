@@ -9,6 +9,7 @@
  *     compare.c         compares a partition on both sides
  *     copy.c            appends fetched batches to the target
  *     hold.c            holds back the progress of jobs until the messages that followed them are copied
+ *     stalls.c          finds work that makes no progress
  *     groups.c          copies and compares the offsets of groups
  *     group-settings.c  copies and compares the settings of lease groups
  *     keys.c            copies de-duplication ids and idempotency keys
@@ -65,6 +66,11 @@ struct pair {
                 written_cut; /* of the pending snapshot, and of the last one that was written */
         int64_t gap;         /* the lowest offset that was skipped since the cut was read */
 
+        /* stalls.c */
+        int64_t seen_copied;
+        bool was_verified; /* at that offset */
+        usec_t moved_usec;
+
         /* compare.c */
         struct comparison *comparison;
         struct list in_queue;
@@ -117,12 +123,20 @@ struct mirrored {
         uint32_t settings_crc; /* of the source's settings that were applied last */
         usec_t mark_usec, caught_up_usec;
         usec_t progress_usec; /* when the last snapshot that was written had been taken */
+        usec_t phase_usec;    /* when the phase began */
+        usec_t copying_usec;  /* since when all its partitions have been copying */
+        usec_t purged_usec;   /* when it was found to be purged in the source; 0: it is not */
+        char *stall;          /* the last result of stalls_describe() */
+        bool is_reported_uncopied;
+        bool is_original;        /* the source's topic is a mirror of the target's */
+        char *companion_problem; /* names a companion that cannot be copied, as of the last report */
 
         /* The target's record of the mirror. */
         Drmq__Proto__MirrorState state;
         uint32_t epoch;
-        uint64_t check;      /* unless 0, a promotion waits for reports with this number */
-        uint64_t held_check; /* .check when the snapshot was taken */
+        uint64_t check;         /* unless 0, a promotion waits for reports with this number */
+        uint64_t held_check;    /* .check when the snapshot was taken */
+        uint64_t refused_check; /* this one is never confirmed */
         bool is_same_cluster, is_same_topic, lacks_id;
         bool may_have_mirror; /* its drmq-mirror is not known to have exited or fallen silent */
         char *origin;         /* the source's label */
@@ -173,6 +187,10 @@ struct engine {
 
         struct hold hold;
         usec_t schedules_usec; /* when they are due */
+
+        /* stalls.c */
+        uint64_t seen_compared;
+        usec_t backlog_usec; /* when a backlog last shrank */
 
         /* group-settings.c */
         struct map lease_groups;
@@ -239,6 +257,11 @@ int topics_reconcile(struct engine *m);
 /* Stores the states of stopped and verified topics on the target. */
 int topics_publish(struct engine *m);
 void topics_take_states(struct engine *m, const Drmq__Proto__MirrorsResponse *response);
+/* Whether the source has the topic, but the target has no mirror of it that could show its state. */
+bool topic_is_uncopied(const struct mirrored *t);
+/* Whether the next topics_reconcile() can delete the target's copy of a purged dead-letter topic. */
+bool topic_is_purge_due(const struct mirrored *t);
+void topic_describe_source(const struct mirrored *t, Drmq__Proto__MirrorSource *ret);
 /* Pairs the partitions that exist on both sides. */
 int topic_link(struct mirrored *t);
 /* Whether the source has a topic of that name that can be read. Logs why not, once. */
@@ -289,8 +312,19 @@ int hold_write(struct engine *m);
 void hold_drop(struct pair *p);
 /* Returns the reason if the snapshot is older than @after_usec, and waits for more than the lag. Otherwise NULL. */
 const char *hold_problem(const struct engine *m, usec_t after_usec);
+/* Returns a topic that the pending snapshot waits for, or NULL. */
+const struct mirrored *hold_awaited_topic(const struct engine *m);
 /* Lists the source's topics that jobs may lead to, and that are not being copied. */
 void hold_list_uncovered(const struct engine *m, struct name_list *ret);
+
+/* stalls.c */
+/* Call it once in each round. */
+void stalls_update(struct engine *m);
+/* The time without progress, of a topic that the source has. */
+usec_t stalls_of_messages(const struct mirrored *t);
+usec_t stalls_of_groups(const struct mirrored *t);
+/* Returns the problem if one of those is too long, and logs it when it is new. Otherwise NULL. */
+const char *stalls_describe(struct mirrored *t);
 
 /* groups.c */
 /* Reads the source's groups into pair.groups. */

@@ -24,13 +24,20 @@ static void set_phase(struct mirrored *t, enum topic_phase phase) {
         PAIRS_FOREACH(t, p)
         pair_halt(p, phase == TOPIC_ACTIVE ? PAIR_UNVERIFIED : PAIR_IDLE);
         t->phase = phase;
-        t->needs_adoption = t->needs_stop = false;
+        t->phase_usec = now_monotonic_usec();
+        t->purged_usec = 0;
+        t->is_original = t->needs_adoption = t->needs_stop = false;
         t->mirror->is_due = true;
 }
 
 /* Whether the target has the topic as a mirror of this source cluster. */
 static bool is_ours(const struct mirrored *t) {
         return t->is_same_cluster && t->state != STATE(NONE) && t->state < STATE(PROMOTING);
+}
+
+bool topic_is_uncopied(const struct mirrored *t) {
+        return t->source && t->phase != TOPIC_PROMOTED && !is_ours(t) && !t->is_original &&
+               (t->state < STATE(PROMOTING) || !t->is_same_topic || t->phase != TOPIC_NEW);
 }
 
 void topic_stop(struct mirrored *t, const char *format, ...) {
@@ -98,7 +105,8 @@ static struct mirrored *topic_get(struct engine *m, const char *name) {
                 return NULL;
         memcpy(t->name, name, strlen(name));
         t->mirror = m;
-        t->caught_up_usec = t->progress_usec = now_monotonic_usec();
+        t->caught_up_usec = t->progress_usec = t->phase_usec = t->copying_usec =
+                now_monotonic_usec();
         (void) map_insert(&m->topics, name, &t->by_name, /* ret_existing= */ NULL);
         return t;
 }
@@ -246,13 +254,11 @@ int topic_link(struct mirrored *t) {
 
 /* ---- Creating and altering ---- */
 
-static void describe_source(const struct mirrored *t, Drmq__Proto__MirrorSource *ret) {
-        assert(t->source);
-
+void topic_describe_source(const struct mirrored *t, Drmq__Proto__MirrorSource *ret) {
         drmq__proto__mirror_source__init(ret);
         ret->label = (char *) t->mirror->label;
         ret->cluster_id = id_text(t->mirror->source->cluster_id);
-        ret->topic_id = id_text(t->source->id);
+        ret->topic_id = id_text(t->source ? t->source->id : "");
 }
 
 static void warn_of_settings(const struct mirrored *t) {
@@ -354,7 +360,7 @@ static int create_missing(struct engine *m) {
                         r = settings_change_init(
                                 &c->change, t->source, /* target= */ NULL, m->restored);
                         c->mirrored = t;
-                        describe_source(t, &c->source);
+                        topic_describe_source(t, &c->source);
                         drmq__proto__new_topic__init(&c->topic);
                         c->topic.name = t->name;
                         c->topic.partitions = t->source->n_partitions;
@@ -418,6 +424,81 @@ static int alter(struct mirrored *t) {
         return 1;
 }
 
+/* ---- Purged dead letters ---- */
+
+/* A purge deletes the dead-letter topic, and the next letter creates it again. The topics that are deleted with it count
+ * too. If the queue is gone as well, the copy is kept like that of any other topic. */
+static bool is_purged(const struct mirrored *t) {
+        const struct companion *c =
+                companion_of(t->name, /* ret_origin= */ NULL, /* group= */ NULL);
+        const struct mirrored *queue = placement_of(t);
+
+        if (!t->mirror->is_native || t->mirror->restored || !queue || !is_ours(t) ||
+            t->is_same_topic)
+                return false;
+        if (c->on_delete != COMPANION_KEPT)
+                return queue->phase == TOPIC_NEW && is_purged(queue);
+        return is_ours(queue) && queue->is_same_topic && queue->phase != TOPIC_STOPPED;
+}
+
+/* Letters may have been retried before the purge, so the target must first have those jobs. */
+bool topic_is_purge_due(const struct mirrored *t) {
+        return t->purged_usec > 0 && !(t->source && t->source->problem) &&
+               placement_of(t)->caught_up_usec > t->purged_usec;
+}
+
+/* Return: 1 if the source hides the topic from the user; 0; a negative errno. */
+static int is_hidden(struct mirrored *t) {
+        Drmq__Proto__MetadataRequest q = DRMQ__PROTO__METADATA_REQUEST__INIT;
+        struct source *source = t->mirror->source;
+        char *name = t->name;
+        int r;
+
+        q.topic = &name;
+        q.n_topic = 1;
+        r = t->source
+                    ? 0
+                    : native_call(source, ROSTER_ANY, FRAME_METADATA, &q, /* ret_response= */ NULL);
+        if (r != -EPERM && r != -ENOENT)
+                return r;
+        source->error[0] = '\0';
+        return r == -EPERM;
+}
+
+/* Return: 1 if the purge is being followed; 0 if the topic was not purged; a negative errno. */
+static int follow_purge(struct mirrored *t) {
+        Drmq__Proto__TopicDeleteRequest q = DRMQ__PROTO__TOPIC_DELETE_REQUEST__INIT;
+        struct engine *m = t->mirror;
+        char *name = t->name;
+        int r = is_purged(t) ? is_hidden(t) : 1;
+
+        if (r != 0)
+                return MIN(r, 0);
+        if (is_purged(placement_of(t)))
+                return 1;
+        t->purged_usec = t->purged_usec ?: now_monotonic_usec();
+        if (!topic_is_purge_due(t))
+                return 1;
+
+        q.name = &name;
+        q.version = &t->target->version;
+        q.n_name = q.n_version = 1;
+        r = native_call(
+                m->target, ROSTER_SHARD_METADATA, FRAME_TOPIC_DELETE, &q, /* ret_response= */ NULL);
+        if (r == -EPERM)
+                topic_stop(t,
+                           "it was purged in the source, but cannot be deleted on the target: %s",
+                           m->target->error);
+        else if (r < 0 && r != -EREMCHG)
+                return r;
+        else if (r >= 0)
+                log_info("Topic %s was purged in the source, and now also on the target", t->name);
+        m->target->error[0] = '\0';
+        m->needs_refresh = true;
+        t->purged_usec = 0;
+        return 1;
+}
+
 /* ---- Starting ---- */
 
 static int fence_shard(struct source *s, struct native_partition **all, size_t n, void *topic) {
@@ -463,8 +544,11 @@ static int is_reverse_mirror(struct mirrored *t) {
 static int start(struct mirrored *t) {
         const bool is_promoted = t->state >= STATE(PROMOTING);
         const bool needs_adoption = t->state == STATE(NONE) || is_promoted;
-        int r = 0;
+        int r = follow_purge(t);
 
+        if (r != 0)
+                return MIN(r, 0);
+        t->purged_usec = 0;
         if (!t->source) {
                 if (is_ours(t))
                         topic_stop(
@@ -504,6 +588,7 @@ static int start(struct mirrored *t) {
                         topic_stop(
                                 t,
                                 "the source's topic is a mirror of the target's. Promote it in the source first");
+                t->is_original = r > 0;
                 if (r != 0)
                         return MIN(r, 0);
                 warn_of_settings(t);
@@ -586,7 +671,7 @@ static int publish(struct mirrored *t, Drmq__Proto__MirrorAction action) {
         if (action == ACTION(STOP))
                 change.error = t->error ?: (char *) "out of memory";
         if (action == ACTION(ADOPT) || action == ACTION(IDENTIFY)) {
-                describe_source(t, &source);
+                topic_describe_source(t, &source);
                 change.source = &source;
         }
         r = native_call(m->target, ROSTER_SHARD_METADATA, FRAME_MIRROR_CHANGE, &q, &response);

@@ -63,7 +63,8 @@ struct share {
         uint64_t n, n_bytes;
         unsigned n_signals; /* seen */
         bool is_leaving, has_given_up;
-        usec_t last_usec; /* something came, or was done, or a topic is new */
+        usec_t last_usec;   /* something came, or was done, or a topic is new */
+        bool lacks_corrupt; /* -e has ended without some messages, which are corrupt */
 };
 
 static struct progress_state state_of(const struct share *s) {
@@ -499,6 +500,11 @@ static int say_goodbye(struct share *s) {
         r = drmq_member_flush(s->member);
         tell_skips(s);
         drmq_member_sums(s->member, &sums);
+        s->lacks_corrupt = s->config->exit_at_end && member_lacks_corrupt(s->member);
+        if (s->lacks_corrupt)
+                log_error(
+                        "Some messages of group %s are corrupt, and were not delivered; see drmqctl scrub status",
+                        s->config->group);
         if (r == -ESTALE) {
                 log_warning("%" PRIu64
                             " messages were finished after their leases expired; other members "
@@ -532,6 +538,8 @@ static int status(const struct share *s, int r) {
 
                 return s->n > 0 && code == EXIT_FAILED ? EXIT_PARTLY : code;
         }
+        if (s->lacks_corrupt)
+                return EXIT_PARTLY;
         return s->n == 0 && s->config->fail_if_empty ? EXIT_NOTHING : EXIT_DONE;
 }
 

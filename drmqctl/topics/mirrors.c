@@ -2,6 +2,7 @@
 
 #include <fnmatch.h>
 
+#include "api/mirrors.h"
 #include "base/alloc.h"
 #include "base/companions.h"
 #include "base/logging.h"
@@ -15,6 +16,10 @@ static bool arg_force;
 #define PROMOTE_WAIT_USEC (10 * USEC_PER_SEC)
 /* The limit of drmq_mirrors_promote(). */
 #define PROMOTE_TOPICS_MAX 1000u
+
+static bool is_missing(const struct drmq_mirror *m) {
+        return streq(m->state, MIRROR_STATE_MISSING);
+}
 
 static int mirrors_list(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
@@ -34,7 +39,7 @@ static int mirrors_list(_unused_ char **args, _unused_ size_t n_args, void *user
         const struct view *v = userdata;
         const struct drmq_mirror *all;
         size_t n;
-        const int r = drmq_mirrors_list(v->client, &all, &n);
+        const int r = mirrors_list_with_missing(v->client, &all, &n);
 
         if (r < 0)
                 return connect_error(v->client, r, "Cannot list the mirrors");
@@ -48,7 +53,8 @@ static int mirrors_list(_unused_ char **args, _unused_ size_t n_args, void *user
                 output_text(o, m->source);
                 output_text(o, m->state);
                 for (size_t i = 0; i < ELEMENTSOF(figures); i++)
-                        if (m->has_report || streq(m->state, "promoted"))
+                        if ((m->has_report && (i == 0 || !is_missing(m))) ||
+                            streq(m->state, "promoted"))
                                 output_number_if_known(o, m->has_report, figures[i]);
                         else
                                 output_unknown(o);
@@ -97,7 +103,7 @@ add_matches(struct names *names, const char *pattern, const struct drmq_mirror *
                 if (fnmatch(pattern, all[i].topic, 0) != 0)
                         continue;
                 has_match = true;
-                r = names_add(names, all[i].topic);
+                r = is_missing(all + i) ? 0 : names_add(names, all[i].topic);
         }
         return has_match ? r
                          : log_error_errno(-ENOENT,
@@ -105,14 +111,51 @@ add_matches(struct names *names, const char *pattern, const struct drmq_mirror *
                                            pattern);
 }
 
+/* Whether an argument matches the topic, or one of which it is a companion. */
+static bool is_requested(const char *topic, char **args, size_t n_args) {
+        for (; topic; topic = companion_origin(topic))
+                for (size_t i = 0; i < n_args; i++)
+                        if (fnmatch(args[i], topic, 0) == 0)
+                                return true;
+        return false;
+}
+
+/* Names the requested topics that the cluster lacks. Return: 0; -EBUSY if there are any, unless it is forced. */
+static int check_missing(char **args, size_t n_args, const struct drmq_mirror *all, size_t n) {
+        int r = 0;
+
+        for (const struct drmq_mirror *m = all; m < all + n; m++) {
+                const char *why = m->problem[0] ? m->problem : "drmq-mirror has not begun yet";
+
+                if (!is_missing(m) || !is_requested(m->topic, args, n_args))
+                        continue;
+                if (arg_force)
+                        log_warning(
+                                "Topic %s was not copied from %s: %s", m->topic, m->source, why);
+                else
+                        r = log_error_errno(
+                                -EBUSY,
+                                "Cannot promote topic %s, which is not being copied from %s: %s",
+                                m->topic,
+                                m->source,
+                                why);
+        }
+        if (r < 0)
+                log_notice(
+                        "Solve that, exclude the topic from drmq-mirror's --topics, or use --force to go on without it");
+        return r;
+}
+
 /* A promoted topic needs its dead-letter topics, so those that are mirrors are promoted with it. */
 static int select_topics(drmq_client *client, char **args, size_t n_args, struct names *ret) {
         const struct drmq_mirror *all;
         size_t n;
-        int r = drmq_mirrors_list(client, &all, &n);
+        int r = mirrors_list_with_missing(client, &all, &n);
 
         if (r < 0)
                 return connect_error(client, r, "Cannot promote");
+        if (!arg_force || ret->n == 0)
+                r = check_missing(args, n_args, all, n);
         for (size_t i = 0; r >= 0 && i < n_args; i++)
                 r = strpbrk(args[i], "*?[") ? add_matches(ret, args[i], all, n)
                                             : names_add(ret, args[i]);
@@ -121,20 +164,23 @@ static int select_topics(drmq_client *client, char **args, size_t n_args, struct
 
                 while (origin && !names_have(ret, origin))
                         origin = companion_origin(origin);
-                if (origin && !streq(all[i].state, "promoted"))
+                if (origin && !streq(all[i].state, "promoted") && !is_missing(all + i))
                         r = names_add(ret, all[i].topic);
         }
         return r;
 }
 
-/* Promotes @n topics, and adds their rows to @o. Return: 1 promoted; 0 refused; a negative errno. */
-static int promote_some(const struct view *v, char **topics, size_t n, struct output *o) {
+/* Promotes @n topics, and adds their rows to @o. Return: 1 promoted; 0 refused; a negative errno, which is logged
+ * unless it is -ENOENT and @may_vanish is set. */
+static int
+promote_some(const struct view *v, char **topics, size_t n, bool may_vanish, struct output *o) {
         const struct drmq_promotion *results;
         const int r = drmq_mirrors_promote(
                 v->client, (const char *const *) topics, n, arg_force, PROMOTE_WAIT_USEC, &results);
 
         if (r < 0)
-                return connect_error(v->client, r, "Cannot promote");
+                return r == -ENOENT && may_vanish ? r
+                                                  : connect_error(v->client, r, "Cannot promote");
         for (const struct drmq_promotion *p = results; p < results + n; p++) {
                 output_text(o, p->topic);
                 output_number(o, p->is_promoted);
@@ -160,6 +206,7 @@ static int mirrors_promote(char **args, size_t n_args, void *userdata) {
         _cleanup_(output_freep) struct output *o = NULL;
         _cleanup_(names_done) struct names names = {};
         const struct view *v = userdata;
+        bool may_vanish = true;
         size_t n_done = 0;
         int r;
 
@@ -172,15 +219,30 @@ static int mirrors_promote(char **args, size_t n_args, void *userdata) {
         while (n_done < names.n) {
                 const size_t n = MIN(names.n - n_done, (size_t) PROMOTE_TOPICS_MAX);
 
-                r = promote_some(v, names.all + n_done, n, o);
+                r = promote_some(v, names.all + n_done, n, may_vanish, o);
+                /* The mirror has deleted a dead-letter topic that was purged in the source. */
+                if (r == -ENOENT && may_vanish) {
+                        may_vanish = false;
+                        while (names.n > n_done)
+                                mem_free(names.all[--names.n]);
+                        r = select_topics(v->client, args, n_args, &names);
+                        if (r < 0)
+                                return r;
+                        continue;
+                }
                 if (r <= 0)
                         break;
                 n_done += n;
                 /* The mirror has looked at the source again, and may have found new topics. */
                 r = n_done == names.n ? select_topics(v->client, args, n_args, &names) : 0;
-                if (r < 0)
+                if (r < 0) {
+                        log_error("Only %zu topics were promoted; see drmqctl mirrors list",
+                                  n_done);
                         return r;
+                }
         }
+        if (names.n == 0)
+                return log_error_errno(-ENOENT, "No topic was promoted");
         if (n_done == names.n)
                 return view_show(v, o);
 

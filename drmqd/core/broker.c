@@ -57,6 +57,7 @@
 #include "drmqd/core/repair/ship.h"
 #include "drmqd/core/report/group-sums.h"
 #include "drmqd/core/report/health.h"
+#include "drmqd/core/report/activities.h"
 #include "drmqd/core/report/history.h"
 #include "drmqd/core/report/quorum.h"
 #include "drmqd/core/report/readiness.h"
@@ -65,6 +66,7 @@
 #include "drmqd/core/service/fetch-session.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
+#include "drmqd/core/service/mirrors/uncopied.h"
 #include "drmqd/core/service/groups/ordered.h"
 #include "drmqd/core/service/produce-open.h"
 #include "drmqd/core/service/schedules/scheduler.h"
@@ -391,6 +393,7 @@ static void on_settle(struct broker *b) {
                 watch_settle(b);
         readiness_settle(b->readiness);
         history_settle(b);
+        activities_settle(b->activities);
         /* Before the answers go out: they are among them. */
         if (b->stage == BROKER_DRAINING && !b->has_handed_over && broker_hand_over(b))
                 broker_release_held(b);
@@ -537,6 +540,14 @@ static bool on_shard_wants_entry(void *userdata, struct shard *s, uint64_t index
         return b->mender && mender_want(b->mender, s, index);
 }
 
+static void
+on_shard_suspect(void *userdata, struct shard *s, uint64_t first_index, uint64_t last_index) {
+        const struct broker *b = userdata;
+
+        if (b->scrubber)
+                scrubber_doubt_entries(b->scrubber, s, first_index, last_index);
+}
+
 static bool on_shard_awaits_policies(void *userdata, struct shard *s) {
         (void) userdata;
         return enforcer_defers_limits(s->enforcer);
@@ -551,6 +562,7 @@ static const struct shard_events shard_events = {
         .awaits_policies = on_shard_awaits_policies,
         .on_changed = on_shard_changed,
         .wants_entry = on_shard_wants_entry,
+        .on_suspect = on_shard_suspect,
         .wants_files = on_shard_wants_files,
         .may_copy = on_shard_may_copy,
         .on_copied = on_shard_copied,
@@ -1019,7 +1031,8 @@ int broker_new(struct io *io,
         metrics_init(&b->metrics, (uint32_t) config->metrics_partitions);
         kafka_init_metrics(&b->metrics);
         if (auth_new(b, config) < 0 || history_new(&b->history) < 0 ||
-            readiness_new(b, &b->readiness) < 0 || slowness_new(b, &b->slowness) < 0)
+            readiness_new(b, &b->readiness) < 0 || activities_new(b, &b->activities) < 0 ||
+            slowness_new(b, &b->slowness) < 0)
                 return -ENOMEM;
         broker_apply(b, config);
         r = node_labels_from(config->rack, config->only_role, &b->labels);
@@ -1052,6 +1065,7 @@ int broker_new(struct io *io,
 
 void broker_freeze(struct broker *b) {
         issuers_freeze(b->auth->issuers);
+        activities_freeze(b->activities);
         for (size_t i = 0; i < b->n_shards; i++)
                 if (b->shards[i]->number != SHARD_METADATA) {
                         enforcer_freeze(b->shards[i]->enforcer);
@@ -1126,6 +1140,7 @@ struct broker *broker_free(struct broker *b) {
         b->classic = classic_free(b->classic);
         b->rejections = kafka_rejections_free(b->rejections);
         b->readiness = readiness_free(b->readiness);
+        b->activities = activities_free(b->activities);
         cluster_free(b);
         b->balancer = balancer_free(b->balancer);
         for (size_t i = 0; i < b->n_shards; i++)
@@ -1172,6 +1187,7 @@ struct broker *broker_free(struct broker *b) {
         b->transactions = transaction_service_free(b->transactions);
         b->ordered = ordered_coordinator_free(b->ordered);
         b->mirror_reports = mirror_reports_free(b->mirror_reports);
+        uncopied_clear(b);
         b->outboxes = mem_free(b->outboxes);
         io_timer_cancel(b->io, &b->survey_timer);
         b->journal = journal_free(b->journal);

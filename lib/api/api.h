@@ -107,13 +107,14 @@ bool operations_call(drmq_client *c);
 void operations_free_orphans(drmq_client *c);
 /* drmq-member.c: how many bytes of a failure's reason are kept. It is not cut inside a UTF-8 character. */
 size_t client_reason_length(const char *reason);
-/* drmq-groups.c: implements drmq_member_status(). */
+/* drmq-groups.c: implements drmq_member_status(). It sets *@lacks_corrupt as GroupMember does, and never clears it. */
 struct sharer;
 int groups_of_sharer(drmq_client *c,
                      const struct sharer *s,
                      const char *group,
                      const struct drmq_group_info **ret,
-                     size_t *ret_n);
+                     size_t *ret_n,
+                     bool *lacks_corrupt);
 /* All that was given to an atomic producer, and @row, an outcome of a message that is on @shard: both are
  * logged, or neither. Waits. Return: as drmq_producer_flush(); -EXDEV, -ESTALE: nothing was done. */
 int producer_send_with(drmq_producer *p, const struct settle_row *row, uint64_t shard);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "api/mirrors.h"
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/text/format.h"
@@ -36,6 +37,7 @@ struct listing {
         struct drmq_mirror *all;
         size_t n, n_allocated;
         char *after;
+        bool with_missing;
 };
 
 static void listing_done(struct listing *l) {
@@ -77,19 +79,23 @@ static int on_page(int r, const ProtobufCMessage *answer, void *userdata) {
         if (m->after[0] && strcmp(m->after, l->after) <= 0)
                 return client_no_sense(l->client);
         l->after = client_keep_string(l->client, m->after);
-        if (!l->after || !grow(l->all, l->n_allocated, l->n + m->n_mirror + 1))
+        if (!l->after || !grow(l->all, l->n_allocated, l->n + m->n_mirror + m->n_uncopied + 1))
                 return client_no_memory(l->client);
         for (size_t i = 0; r >= 0 && i < m->n_mirror; i++)
                 r = take_mirror(l->client, m->mirror[i], l->all + l->n++);
+        for (size_t i = 0; r >= 0 && l->with_missing && i < m->n_uncopied; i++) {
+                r = take_mirror(l->client, m->uncopied[i], l->all + l->n);
+                l->all[l->n++].state = MIRROR_STATE_MISSING;
+        }
         return r;
 }
 
-_public_ int drmq_mirrors_list(drmq_client *c, const struct drmq_mirror **ret, size_t *ret_n) {
+static int list(drmq_client *c, bool with_missing, const struct drmq_mirror **ret, size_t *ret_n) {
         Drmq__Proto__MirrorsRequest q = DRMQ__PROTO__MIRRORS_REQUEST__INIT;
-        _cleanup_(listing_done) struct listing l = { .client = c, .after = q.after };
+        _cleanup_(listing_done) struct listing l = { .client = c,
+                                                     .after = q.after,
+                                                     .with_missing = with_missing };
         struct drmq_mirror *kept;
-
-        assert_return(c && ret && ret_n, -EINVAL);
 
         client_forget(c);
         do {
@@ -106,6 +112,16 @@ _public_ int drmq_mirrors_list(drmq_client *c, const struct drmq_mirror **ret, s
         *ret = memcpy(kept, l.all, l.n * sizeof(*kept));
         *ret_n = l.n;
         return 0;
+}
+
+_public_ int drmq_mirrors_list(drmq_client *c, const struct drmq_mirror **ret, size_t *ret_n) {
+        assert_return(c && ret && ret_n, -EINVAL);
+
+        return list(c, /* with_missing= */ false, ret, ret_n);
+}
+
+int mirrors_list_with_missing(drmq_client *c, const struct drmq_mirror **ret, size_t *ret_n) {
+        return list(c, /* with_missing= */ true, ret, ret_n);
 }
 
 /* ---- Promotion ---- */

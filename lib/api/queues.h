@@ -81,3 +81,5 @@ int client_group_watches(drmq_client *c, const char *group, const char *topic);
 int client_declared_group(drmq_client *c, const char *name, char *dest, size_t size);
 /* Like drmq_member_next_skip(). It also reports whether the messages were deleted before the group joined. */
 int member_next_skip(drmq_member *m, struct drmq_skip *ret, bool *ret_is_missed);
+/* Whether drmq_member_status() has found that the member cannot get some messages, because they are corrupt. */
+bool member_lacks_corrupt(const drmq_member *m);

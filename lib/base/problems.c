@@ -112,6 +112,10 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "The journal and \"drmqctl status\" name the group. Start its workers, or remove it with \"drmqctl groups delete GROUP TOPIC\"." },
         [PROBLEM_MIRRORS_FAILING] = { "mirrors-failing", SEVERITY_DEGRADED, 0,
                 "Run \"drmqctl mirrors list\" for the cause." },
+        [PROBLEM_WORK_STALLED] = { "work-stalled", SEVERITY_DEGRADED, LOCAL,
+                "Read the node's journal." },
+        [PROBLEM_WORK_DELAYED] = { "work-delayed", SEVERITY_NOTICE, LOCAL,
+                "Read the node's journal." },
         [PROBLEM_COLD_FAILING] = { "cold-failing", SEVERITY_DEGRADED, 0,
                 "Run \"drmqctl cold status\" for the cause. Meanwhile, messages stay on the local disks." },
         [PROBLEM_COLD_UNREADABLE] = { "cold-unreadable", SEVERITY_DEGRADED, LOCAL,
@@ -169,9 +173,10 @@ static size_t rank_of(const struct problem *p) {
         return i;
 }
 
-/* All limits share their codes, and differ in their remedies. */
-static int compare_limits(const struct problem *a, const struct problem *b) {
-        return strncmp(a->type.code, "limit-", strlen("limit-")) == 0
+/* All limits share their codes, and differ in their remedies. So do the background activities. */
+static int compare_remedies(const struct problem *a, const struct problem *b) {
+        return strncmp(a->type.code, "limit-", strlen("limit-")) == 0 ||
+                               strncmp(a->type.code, "work-", strlen("work-")) == 0
                        ? strcmp(a->type.action, b->type.action)
                        : 0;
 }
@@ -180,7 +185,7 @@ static int compare(const struct problem *a, const struct problem *b) {
         const int by_code = strcmp(a->type.code, b->type.code);
 
         if (by_code == 0)
-                return CMP(a->node_id, b->node_id) ?: CMP(a->shard, b->shard) ?: compare_limits(a, b);
+                return CMP(a->node_id, b->node_id) ?: CMP(a->shard, b->shard) ?: compare_remedies(a, b);
         return CMP(b->type.severity, a->type.severity) ?: CMP(rank_of(a), rank_of(b)) ?: by_code;
 }
 

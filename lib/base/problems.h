@@ -6,14 +6,17 @@
  * Every other program only merges and displays their lists.
  *
  *  I1  A list is ordered by severity, worst first, and then by the table, the node and the shard.
- *  I2  A list has each combination of code, node and shard at most once. The codes of limits have one for each remedy.
+ *  I2  A list has each combination of code, node and shard at most once. The codes of limits and of work have one for each remedy.
  *  I3  A text names no topic, group, user, path or address, because /health shows it without a login.
  */
 
 #include "base/macro.h"
+#include "base/time.h"
 
 #define PROBLEM_NO_SHARD UINT64_MAX
 #define PROBLEM_TEXT_MAX 192u
+/* A mirror and its target both report work that has made no progress for this long. */
+#define PROBLEM_MIRROR_STALLED_USEC USEC_PER_MINUTE
 
 /* These values are sent in responses. */
 enum problem_severity {
@@ -80,6 +83,8 @@ enum problem_id {
         PROBLEM_IDLE_GROUPS,
         PROBLEM_GROUP_UNSERVED,
         PROBLEM_MIRRORS_FAILING,
+        PROBLEM_WORK_STALLED,
+        PROBLEM_WORK_DELAYED,
         PROBLEM_COLD_FAILING,
         PROBLEM_COLD_UNREADABLE,
         PROBLEM_BACKUP_FAILING,

@@ -286,6 +286,19 @@ overwrite() {
         [ "$(timeout 30 drmq-recv dead -n 2 | xargs)" = 'one two' ]
 }
 
+@test "dead letters that do not move are a notice, whatever the cause" {
+        cluster_start 1 --listen "unix:$PWD/socket"
+        # A mirror takes no dead letters. No other check knows this cause.
+        perl "$BATS_TEST_DIRNAME/../lib/mock-mirror.pl" socket dlq.g.work create run=0 3>&- &
+        wait_until drmqctl topics describe dlq.g.work
+        drmq-send work job
+        run timeout 60 drmq-recv work -g g -n 1 --tries 1 --exec false
+        cluster_until 90 grep -q 'The activity redrives has pending work' "$cluster/1/log"
+        everywhere work-delayed 'the activity redrives on shard 1 has made no progress'
+        drmqctl mirrors promote dlq.g.work
+        wait_until eval 'drmqctl status --json | jq -e ".problems == []"'
+}
+
 @test "a result that another group decides" {
         cluster_start 1
         drmq-send work --keep-result 1h one
@@ -320,6 +333,8 @@ overwrite() {
         everywhere schedules-stuck '1 schedule cannot fire'
         perl "$BATS_TEST_DIRNAME/../lib/mock-mirror.pl" socket secret-mirror create fail
         everywhere mirrors-failing '1 mirror is not being copied'
+        perl "$BATS_TEST_DIRNAME/../lib/mock-mirror.pl" socket secret-mirror stall=60000
+        everywhere work-stalled 'the activity mirroring has made no progress'
 
         run -1 grep secret <(jq .problems status.json) <(page 1 /health)
         is_ready 1
@@ -393,6 +408,27 @@ overwrite() {
         overwrite 1 second
         run -1 drmqctl scrub start --wait
         everywhere data-corrupt 'shard 1 has corrupt regions'
+}
+
+@test "a single node reports the corruption that a reader meets, and the readers fail" {
+        cluster_start 1 --set log.scrub_interval=off
+        for word in first second third; do drmq-send orders "$word"; done
+        restart 1 --set log.scrub_interval=off # no message is left in memory
+        cluster_wait_healthy
+        overwrite 1 second
+        drmqctl status
+
+        run -7 timeout 60 drmq-recv orders -g workers -e --backoff 1h
+        [[ $output == first$'\n'third$'\n'*'are corrupt'* ]]
+        everywhere data-corrupt 'shard 1 has corrupt regions'
+        wait_until grep -q 'Offsets 1 to 1 of topic orders, partition 0, are corrupt' "$cluster/1/log"
+        # The job is still unfinished in the next run. With one try, it is given up during the run.
+        run -7 timeout 60 drmq-recv orders -g workers -e --backoff 1h
+        run -7 timeout 60 drmq-recv orders -g hasty -e --tries 1 --exec cat
+        timeout 60 drmq-recv orders -g hasty -e --tries 1 --exec cat
+
+        run -1 timeout 60 kcat -b "$(cluster_address 1)" -C -t orders -o 1 -e
+        [[ $output == *'Invalid message'* ]]
 }
 
 @test "a log whose end is corrupt" {

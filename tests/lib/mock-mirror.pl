@@ -12,6 +12,7 @@
 #     stale     sends that retention, as a node of 0.6.0 that has not seen the topic become compacted
 #     run=LAG   reports that lag until the topic is promoted
 #     fail      reports that the source is unreachable
+#     stall=MS  reports that it has a lag, and has made no progress for that long
 #     old=CODE  acts as a node of 0.4.0 on the socket ./relay, and fails to list TOPIC ("mirrors" or "schedules") with that error
 use strict;
 use warnings;
@@ -154,6 +155,7 @@ for (@steps) {
         report($n, 1) if $step eq 'exit';
         call(CONFIG, string(1, $topic) . string(2, string(1, 'share.record.lock.duration.ms') . string(2, $n))) if $step eq 'config';
         call(REPORT, string(1, string(1, $topic) . number(2, 1) . string(6, 'no source'))) if $step eq 'fail';
+        call(REPORT, string(1, string(1, $topic) . number(2, 1) . number(4, 1) . number(10, $n))) if $step eq 'stall';
         relay($n) if $step eq 'old';
         next if $step ne 'run';
         for (my $mirror = report($n, 0); $mirror->{2} == MIRRORING; $mirror = report($n, 0, $mirror->{10})) {

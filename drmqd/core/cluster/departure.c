@@ -277,9 +277,15 @@ void departure_help_learners(struct broker *b, struct shard *s) {
 }
 
 struct departure_status departure_status(const struct departure *d) {
+        struct departure_status status;
+
         if (!d || io_now(d->broker->io) >=
                           usec_add(d->checked_usec,
                                    d->status.awaited_node != 0 ? CURRENT_USEC : OUTCOME_USEC))
                 return (struct departure_status){};
-        return d->status;
+        status = d->status;
+        for (const struct remaining *v = d->voters; v < d->voters + d->n; v++)
+                if (v->status.state == VERIFY_RUNNING)
+                        status.progress_usec = MAX(status.progress_usec, v->progress_usec);
+        return status;
 }

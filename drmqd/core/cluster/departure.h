@@ -25,6 +25,7 @@ struct departure;
 struct shard;
 
 struct departure_status {
+        usec_t progress_usec;  /* when a verification that is running last advanced; 0: none is */
         uint64_t awaited_node; /* the change has waited noticeably for this node; 0: none */
         bool is_stalled;       /* only nodes that make no progress are awaited */
         uint64_t

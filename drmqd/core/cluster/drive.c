@@ -17,6 +17,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/node/slowness.h"
 #include "drmqd/core/peer/endpoints.h"
+#include "drmqd/core/repair/ship.h"
 #include "drmqd/core/shard/shard-child.h"
 #include "log/recovery.h"
 
@@ -805,6 +806,54 @@ struct departure_status drive_departure(const struct broker *b, const struct sha
         const struct view *v = leads(s) ? view_find(b->drive, s->number) : NULL;
 
         return departure_status(v ? v->departure : NULL);
+}
+
+static bool has_wanted_voters(struct drive *d, const struct shard *s) {
+        const struct cluster_shard *placement = cluster_shard(cluster_of(d), s->number);
+        const struct raft_membership *current = raft_membership(s->raft);
+        struct plan_wanted wanted = {};
+        unsigned n_found = 0, n_voters = 0;
+
+        if (s->number == 0)
+                plan_shard_0(d, current, &wanted);
+        else if (placement && placement->n_nodes > 0)
+                plan_shard(cluster_of(d), placement, current, &wanted);
+        for (unsigned i = 0; i < current->n; i++)
+                n_voters += (current->members[i].flags & RAFT_VOTER) != 0;
+        for (const struct plan_node *n = wanted.voters; n < wanted.voters + wanted.n_voters; n++) {
+                const struct raft_member *m = membership_find(current, n->node_id, n->incarnation);
+
+                n_found += m && m->flags & RAFT_VOTER;
+        }
+        return wanted.n_voters == 0 || (n_found == wanted.n_voters && n_found == n_voters);
+}
+
+void drive_pending_work(const struct broker *b, const struct shard *s, struct pending_work *w) {
+        bool is_copying = false;
+
+        if (!leads(s) || (!is_changing(s) && has_wanted_voters(b->drive, s)))
+                return;
+        w->amount++;
+        /* A learner that has caught up follows the log, which brings the move no further. */
+        for (unsigned i = 0; i < raft_n_members(s->raft); i++) {
+                struct raft_member_status m;
+                struct plan_status status;
+                uint64_t done_bytes = 0, n_bytes;
+
+                raft_member_status(s->raft, i, &m);
+                note_status(s, i, &status);
+                if (m.member.flags != RAFT_LEARNER || status.is_caught_up)
+                        continue;
+                (void) ship_progress(b->ships, s, m.member.node_id, &done_bytes, &n_bytes);
+                pending_work_add(w, 0, m.member.node_id, m.match_index, done_bytes);
+                is_copying = true;
+        }
+        if (!is_copying)
+                pending_work_add(w,
+                                 0,
+                                 0,
+                                 raft_membership(s->raft)->index,
+                                 drive_departure(b, s).progress_usec);
 }
 
 /* ---- Replicas of ours ---- */

@@ -34,6 +34,7 @@
 struct broker;
 struct cluster_shard;
 struct drive;
+struct pending_work;
 struct shard;
 
 #define DRIVE_TRANSFER_USEC (5 * USEC_PER_SEC)
@@ -65,6 +66,8 @@ int drive_shard_needs(struct broker *b,
 uint64_t drive_heir(const struct broker *b, const struct shard *s);
 /* The verification that precedes the drop of a replica. It is empty unless this node leads the shard. */
 struct departure_status drive_departure(const struct broker *b, const struct shard *s);
+/* Adds the move of a shard that this node leads, if its voters are not the wanted ones. */
+void drive_pending_work(const struct broker *b, const struct shard *s, struct pending_work *w);
 /* Before shard_hand_over(): keeps Raft from choosing a node that is slow or has moved (peer/endpoints.h). */
 void drive_leave(const struct broker *b, struct shard *s);
 /* Whether no shard has it as a member, nor is to; of shard 0 it learns until it is removed. */

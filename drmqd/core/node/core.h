@@ -194,6 +194,8 @@ struct broker {
         struct cold_sampler *cold_sampler; /* cold/sample.h */
         struct ordered_coordinator *ordered;
         struct mirror_reports *mirror_reports; /* service/mirrors/mirrors.h */
+        struct map uncopied;                   /* service/mirrors/uncopied.h */
+        struct activities *activities;         /* report/activities.h */
         struct outbox *outboxes;               /* report/outboxes.h */
         struct zone_cache *zones;              /* service/schedules/schedule-times.h */
         size_t n_proposed_schedules, proposed_schedule_bytes; /* not yet applied */

@@ -75,8 +75,9 @@ struct scrubber {
         struct io_timer repair_timer;
         struct probe repair_probe;
         struct finding *current;
-        uint64_t tried;   /* identifies the corruption that the last repair was started for */
-        int repair_error; /* of that repair */
+        uint64_t n_first_steps; /* of checks in the first attempts at findings */
+        uint64_t tried;         /* identifies the corruption that the last repair was started for */
+        int repair_error;       /* of that repair */
         usec_t wait_usec; /* the shard is given until then to finish it; 0: nothing is awaited */
         struct refill *refill;
         struct loss_search *search;

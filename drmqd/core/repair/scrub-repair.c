@@ -83,6 +83,17 @@ void scrubber_doubt(struct scrubber *x, const struct shard *s, const struct pack
         (void) suspect_pack(x, s, p); /* or the next pass finds it */
 }
 
+void scrubber_doubt_entries(struct scrubber *x,
+                            const struct shard *s,
+                            uint64_t first_index,
+                            uint64_t last_index) {
+        struct finding *f = scrub_suspect(
+                x, &(struct scrub_place){ s->number, FILE_DATA, first_index, last_index });
+
+        if (f) /* otherwise the next pass finds it */
+                f->is_from_reader = !f->is_confirmed;
+}
+
 void scrubber_notice(struct scrubber *x, const struct shard *s) {
         const struct store *store = shard_log_store(s->log);
 
@@ -136,6 +147,17 @@ unsigned scrubber_n_corrupt(const struct scrubber *x, uint64_t shard) {
         LIST_FOREACH(&x->findings, f, struct finding, link)
                 n += f->is_confirmed && f->place.shard == shard;
         return n;
+}
+
+void scrubber_pending_work(const struct scrubber *x, uint64_t shard, struct pending_work *w) {
+        /* Findings take turns. An attempt after the first makes progress only if it succeeds. */
+        LIST_FOREACH(&x->findings, f, struct finding, link)
+                if (f->place.shard == shard && !f->is_exhausted)
+                        pending_work_add(w,
+                                         1,
+                                         UINT64_MAX - 1 - f->place.kind,
+                                         f->place.first_index,
+                                         f->tried_usec == 0 ? x->n_first_steps : 0);
 }
 
 bool scrubber_has_corruption(const struct scrubber *x) {
@@ -394,6 +416,7 @@ static void on_step(struct probe *p, int r, _unused_ uint64_t n_bytes) {
         struct finding *f = x->current;
         struct shard *s = p->shard;
 
+        x->n_first_steps += f->tried_usec == 0 && r != -ESTALE;
         if (r > 0) {
                 file_check_submit(p->check, &p->job);
                 return;

@@ -42,6 +42,11 @@ void scrubber_forget(struct scrubber *x, const struct shard *s);
 void scrubber_notice(struct scrubber *x, const struct shard *s);
 /* Has a pack checked, unless it is known to be corrupt already. */
 void scrubber_doubt(struct scrubber *x, const struct shard *s, const struct pack *p);
+/* The same for entries of the Raft log that a reader could not read. */
+void scrubber_doubt_entries(struct scrubber *x,
+                            const struct shard *s,
+                            uint64_t first_index,
+                            uint64_t last_index);
 /* A read has failed in a pack. Returns true if the reader should try again or elsewhere (I2). */
 bool scrubber_on_bad_read(struct scrubber *x,
                           const struct shard *s,
@@ -52,6 +57,8 @@ void scrubber_on_ping(struct scrubber *x, uint64_t node_id, bool has_corruption)
 
 /* The number of files of a shard that are known to be corrupt. The file "node" counts for shard 0. */
 unsigned scrubber_n_corrupt(const struct scrubber *x, uint64_t shard);
+/* Adds the suspect or corrupt files of a shard, unless it is known that no replica can repair them. */
+void scrubber_pending_work(const struct scrubber *x, uint64_t shard, struct pending_work *w);
 /* Whether this node has a corrupt file or log. */
 bool scrubber_has_corruption(const struct scrubber *x);
 struct scrub_stats scrubber_stats(const struct scrubber *x);

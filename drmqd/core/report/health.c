@@ -22,6 +22,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/node/slowness.h"
 #include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/report/activities.h"
 #include "drmqd/core/report/failover.h"
 #include "drmqd/core/report/limits.h"
 #include "drmqd/core/report/outboxes.h"
@@ -32,6 +33,7 @@
 #include "drmqd/core/report/report.h"
 #include "drmqd/core/service/enforcer.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
+#include "drmqd/core/service/mirrors/uncopied.h"
 #include "drmqd/core/service/steps/runner.h"
 #include "raft/membership.h"
 #include "raft/rollback.h"
@@ -440,6 +442,8 @@ static void check_mirrors(const struct broker *b, struct problem_list *l) {
 
         for (const struct topic *t = NULL; (t = mirror_next_status(b, t, &status));)
                 n += status.problem[0] != '\0';
+        for (const Drmq__Proto__Mirror *m = NULL; (m = uncopied_next(b, m));)
+                n += m->problem[0] != '\0';
         if (n > 0)
                 problem_add(l,
                             PROBLEM_MIRRORS_FAILING,
@@ -582,6 +586,7 @@ static void (*const checks[])(const struct broker *b, struct problem_list *l) = 
         limits_find_problems,
         check_configs,
         balancer_find_problems,
+        activities_find_problems,
 };
 /* clang-format on */
 

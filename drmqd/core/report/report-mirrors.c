@@ -3,6 +3,8 @@
 #include "drmqd/core/report/report-mirrors.h"
 
 #include "drmqd/core/service/mirrors/mirrors.h"
+#include "drmqd/core/node/route.h"
+#include "drmqd/core/service/mirrors/uncopied.h"
 
 void report_mirrors(struct exposition *e, const struct broker *b) {
         struct mirror_status status;
@@ -15,6 +17,10 @@ void report_mirrors(struct exposition *e, const struct broker *b) {
                 "Whether a mirrored topic is being copied: 0 if it has stopped, is silent or cannot reach its source.");
         while ((t = mirror_next_status(b, t, &status)))
                 exposition_number(e, &(struct label){ "topic", t->name }, 1, !status.problem[0]);
+        for (const Drmq__Proto__Mirror *m = NULL; (m = uncopied_next(b, m));)
+                if (m->problem[0] &&
+                    !topic_is_mirrored(state_topic(broker_metadata_state(b), m->topic)))
+                        exposition_number(e, &(struct label){ "topic", m->topic }, 1, 0);
 
         exposition_family(e,
                           "drmq_mirror_lag_messages",

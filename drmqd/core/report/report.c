@@ -20,6 +20,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/report/activities.h"
 #include "drmqd/core/report/exposition.h"
 #include "drmqd/core/report/report-mirrors.h"
 #include "drmqd/core/report/history.h"
@@ -848,6 +849,7 @@ static void report_node(struct report *r) {
         exposition_number(&r->e, &sync, 1, 1);
         report_problems(&r->e, b);
         report_limits(&r->e, b);
+        report_activities(&r->e, b);
         exposition_family(&r->e, "drmq_uptime_seconds", GAUGE, "Time since the process started.");
         exposition_seconds(&r->e, NULL, 0, usec_sub(io_now(b->io), b->started_usec));
         exposition_family(

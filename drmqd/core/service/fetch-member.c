@@ -185,6 +185,8 @@ void fetch_member_on_damage(struct fetch *f, struct fetch_item *item) {
                 q.last = MIN(q.last, item->next_good_offset - 1);
         if (l) {
                 note_sent(f, l, q.last);
+                l->member->has_met_corruption = true;
+                l->member->group->corrupt_end = q.last + 1;
                 group_write_settle(coordinator_write(s->coordinator), &q);
         }
         item->next_good_offset = 0;

@@ -8,7 +8,7 @@
  *  M1  Nothing of the log is touched here; term and vote stay.
  *  M2  Raft hears of damage only when this replica does not lead: a leader hands over first, and leads on
  *      as long as there is nobody to hand over to.
- *  M3  Where there is no other voter, nobody has the bytes: nothing is looked at, all stays as it is.
+ *  M3  Where there is no other voter, nobody has the bytes: all stays as it is, and the scrubber reports it.
  *  M0  First each bad entry is asked for by itself, of any member, and put back where it stood: nobody
  *      else is concerned. Only where that cannot be is the replica damaged, and the rest holds. What a start
  *      found is put back likewise, but until all of it is, the replica counts as damaged.
@@ -34,6 +34,8 @@
 /* So long what was found sound counts as sound. */
 #define LOOK_AGAIN_USEC (60 * USEC_PER_SEC)
 #define HAND_OVER_AGAIN_USEC (1 * USEC_PER_SEC)
+/* A reader may ask again and again for a gap that is an accepted loss. */
+#define SUSPECT_AGAIN_USEC (60 * USEC_PER_SEC)
 /* Whoever else can lead does so by then. */
 #define UNLED_USEC (5 * USEC_PER_SEC)
 
@@ -41,7 +43,8 @@ struct shard_look {
         struct io_job job;
         struct shard *shard;
         struct log_scan *scan;
-        uint64_t last_index; /* that was good */
+        uint64_t last_index;    /* that was good */
+        uint64_t checked_index; /* last_index after the last job, for the loop to read */
         /* The same from an entry on that somebody waits for: of one job only, then it goes on. */
         struct log_scan *aside;
         uint64_t aside_index;
@@ -313,6 +316,21 @@ void shard_mend(struct shard *s, uint64_t index) {
                 shard_take_damage(s, index);
 }
 
+/* The scrubber checks the files until it has a result, and reports what is corrupt. @index: 0 if it is not known. */
+static void report_suspect(struct shard *s, uint64_t index) {
+        const uint64_t first_index = shard_log_first_index(s->log);
+
+        if (!s->events->on_suspect ||
+            (index == s->doubted_index && io_now(s->io) < s->suspected_usec))
+                return;
+        s->doubted_index = index;
+        s->suspected_usec = usec_add(io_now(s->io), SUSPECT_AGAIN_USEC);
+        s->events->on_suspect(s->userdata,
+                              s,
+                              index ?: first_index,
+                              index ?: MAX(first_index, shard_log_written_index(s->log)));
+}
+
 /* ---- All of it ---- */
 
 /* Return: 0 all that is left is good; 1 there is more to be read; -EBADMSG; -ENOMEM. */
@@ -368,6 +386,7 @@ static void look_go_on(struct shard_look *l) {
         const uint64_t index = s->awaited_index;
 
         l->aside = log_scan_free(l->aside);
+        l->checked_index = l->last_index;
         if (!was_aside && index > 0) {
                 s->awaited_index = 0;
                 l->aside_index = index - 1;
@@ -408,6 +427,8 @@ static void look_done(struct io_job *job, int r) {
                 }
         } else if (r == -EBADMSG && !is_stale)
                 (is_around ? shard_take_damage : shard_mend)(s, index);
+        else if (!is_stale)
+                report_suspect(s, index);
         s->events->on_event_done(s->userdata);
 }
 
@@ -462,6 +483,8 @@ bool shard_on_unreadable(struct shard *s, uint64_t index, usec_t begun_usec) {
 
         if (s->has_failed || !shard_has_others(s)) { /* M3 */
                 s->has_failed_read = true;
+                if (!s->has_failed)
+                        report_suspect(s, index);
                 return false;
         }
         if (index > 0 && leads_damaged(s)) {
@@ -491,6 +514,14 @@ bool shard_on_unreadable(struct shard *s, uint64_t index, usec_t begun_usec) {
         s->looks_behind =
                 index > shard_log_first_index(s->log) &&
                 index <= MIN(shard_log_commit_index(s->log), shard_log_written_index(s->log));
-        (void) look_begin(s, s->looks_behind ? index : 1); /* or with the next one who meets it */
+        if (look_begin(s, s->looks_behind ? index : 1) < 0)
+                report_suspect(s, index);
         return true;
+}
+
+void shard_pending_repair(const struct shard *s, struct pending_work *w) {
+        /* The leader measures the progress of a replica that waits for files. */
+        if (s->look || s->mend_index != 0 || s->heals || (s->needs_repair && shard_has_others(s)))
+                pending_work_add(
+                        w, 1, s->n_mended, s->sound_usec, s->look ? s->look->checked_index : 0);
 }

@@ -25,3 +25,5 @@ void shard_accept_loss(struct shard *s);
 void shard_on_log_packed(struct shard *s);
 /* Whether a repair of the log, or of the checkpoints, is in progress. */
 bool shard_is_repairing(const struct shard *s, bool of_checkpoints);
+/* Adds the shard's own check or repair of its log, if one is unfinished. */
+void shard_pending_repair(const struct shard *s, struct pending_work *w);

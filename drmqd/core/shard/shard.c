@@ -927,6 +927,7 @@ struct shard *shard_free(struct shard *s) {
                 head_clear(&s->head);
                 s->state = state_free(s->state);
         }
+        mem_free(s->activities);
         mem_free(s->dir);
         return mem_free(s);
 }

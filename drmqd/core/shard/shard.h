@@ -38,6 +38,7 @@
 #include "drmqd/core/shard/head.h"
 #include "drmqd/core/shard/load.h"
 #include "drmqd/core/shard/member-set.h"
+#include "drmqd/core/shard/pending-work.h"
 #include "drmqd/core/shard/proposal.h"
 #include "drmqd/core/shard/cleaner/retention.h"
 #include "drmqd/core/shard/tail.h"
@@ -101,6 +102,11 @@ struct shard_events {
         /* An entry is damaged here, and may be good elsewhere: shard_on_entry() follows. NULL: as false,
          * nobody can be asked. */
         bool (*wants_entry)(void *userdata, struct shard *s, uint64_t index);
+        /* Entries in this range may be corrupt, and the shard cannot verify or repair them itself. May be NULL. */
+        void (*on_suspect)(void *userdata,
+                           struct shard *s,
+                           uint64_t first_index,
+                           uint64_t last_index);
         /* We lead, and an entry was applied that gave messages to members of groups, or took some back.
          * May be NULL. */
         void (*on_groups)(void *userdata, struct shard *s);
@@ -287,8 +293,9 @@ struct shard {
         struct log_mend *mend;   /* the latter */
         uint64_t lost_indexes[SHARD_LOST_MAX]; /* no replica has these any more; 0: none */
         unsigned n_lost;                       /* that were found */
-        uint64_t loss_index;  /* shard_accept_loss() is packing the log up to here; 0: it is not */
-        bool has_failed_read; /* while there was no other voter to repair the log from */
+        uint64_t loss_index;   /* shard_accept_loss() is packing the log up to here; 0: it is not */
+        bool has_failed_read;  /* while there was no other voter to repair the log from */
+        usec_t suspected_usec; /* until then, on_suspect() is not repeated for doubted_index */
         uint64_t n_mended;
         bool needs_repair;     /* damage was found, and Raft has not been told */
         bool waits_for_repair; /* it has: nothing is appended until then */
@@ -327,7 +334,8 @@ struct shard {
         bool is_checkpoint_due; /* the broker's: while it stops */
 
         struct vitals vitals;
-        struct watch_seen seen; /* watch.c's */
+        struct watch_seen seen;            /* watch.c's */
+        struct activity_state *activities; /* report/activities.c's; mem_free() */
 };
 
 /* Recovers the shard in config->dir. Blocks: start-up only. As shard_log_open(); -EBADMSG also for
@@ -419,7 +427,7 @@ struct shard_snapshot {
  * @index:      the first entry that may be bad; 0: nobody knows
  * @begun_usec: when reading it began
  *
- * Where others have it, the log is looked at, and repaired if it is bad.
+ * Where others have it, the log is looked at, and repaired if it is bad. Otherwise on_suspect() is called.
  *
  * Return: true: ask another replica, or here again after a while; false: that is how it is, whoever is
  * asked.

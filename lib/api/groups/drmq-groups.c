@@ -210,6 +210,8 @@ struct groups {
         const struct sharer
                 *holder; /* optional: its leases are compared with what it has received */
         bool lacks_leases;
+        uint64_t member; /* optional: the one that lacks_corrupt is about */
+        bool lacks_corrupt;
         struct backlogs *backlogs; /* optional */
         bool omits_ordinary;
 };
@@ -332,6 +334,9 @@ static int on_groups(int r, const ProtobufCMessage *answer, void *userdata) {
                 return client_no_sense(gs->client);
 
         for (size_t i = 0; i < m->n_group; i++) {
+                for (size_t k = 0; k < m->group[i]->n_member_row; k++)
+                        gs->lacks_corrupt |= m->group[i]->member_row[k]->member == gs->member &&
+                                             m->group[i]->member_row[k]->lacks_corrupt;
                 r = take_group(gs, m->group[i]);
                 if (r >= 0)
                         r = backlogs_add(gs->client,
@@ -551,10 +556,11 @@ int groups_of_sharer(drmq_client *c,
                      const struct sharer *s,
                      const char *group,
                      const struct drmq_group_info **ret,
-                     size_t *ret_n) {
+                     size_t *ret_n,
+                     bool *lacks_corrupt) {
         const bool was_subscribing = sharer_is_subscribing(s);
         _cleanup_(places_done) struct places places = {};
-        struct groups gs = { .client = c, .places = &places };
+        struct groups gs = { .client = c, .places = &places, .member = sharer_id(s) };
         _cleanup_(mem_freep) struct drmq_group_info *found = NULL;
         struct drmq_group_info *infos;
         int r;
@@ -568,6 +574,7 @@ int groups_of_sharer(drmq_client *c,
         found = gs.infos;
         if (r < 0)
                 return r;
+        *lacks_corrupt |= gs.lacks_corrupt;
         if (was_subscribing || gs.n < places.n) {
                 client_say(c, "the member has not joined all of its partitions yet");
                 return -EINPROGRESS;

@@ -47,6 +47,7 @@ struct drmq_member {
         void *ready_userdata;
         bool is_told;          /* on_ready was called, and nobody has polled since */
         bool is_stopped;       /* by drmq_member_stop() */
+        bool lacks_corrupt;    /* by drmq_member_status() */
         struct sharer *sharer; /* NULL until the first subscription */
         struct sharer_config config;
         char *group, *name;
@@ -489,7 +490,13 @@ _public_ int drmq_member_status(drmq_member *m, const struct drmq_group_info **r
         r = client_check_idle(m->client);
         if (r >= 0)
                 r = member_begin(m);
-        return r < 0 ? r : groups_of_sharer(m->client, m->sharer, m->group, ret, ret_n);
+        return r < 0 ? r
+                     : groups_of_sharer(
+                               m->client, m->sharer, m->group, ret, ret_n, &m->lacks_corrupt);
+}
+
+bool member_lacks_corrupt(const drmq_member *m) {
+        return m->lacks_corrupt;
 }
 
 int member_has_all_leases(drmq_member *m) {

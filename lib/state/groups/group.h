@@ -249,7 +249,9 @@ struct member {
         uint64_t n_leased;
         uint32_t
                 confirms_from; /* an attempt (state/groups/leases/attempts.h); 0: it confirms no starts */
-        bool has_departed;     /* I2 */
+        bool has_departed; /* I2 */
+        /* The leader's: it was leased a message that no replica can read. */
+        bool has_met_corruption;
         struct member **owner; /* the leader's: what names it there, NULL once it has gone */
         const void *joining;   /* the leader's: the last request to join that has no answer */
 };
@@ -356,6 +358,7 @@ struct group {
         uint64_t n_acked, n_redelivered, n_dead, n_expired, n_lost;
         struct group_removed removed;    /* by that entry; in no checkpoint */
         struct group_removed unreported; /* the leader's: no member has been told of these */
+        uint64_t corrupt_end;            /* the leader's: after the last corrupt lease; 0: none */
         struct list deadlines;           /* the leader's: leases by the time at which they end */
         struct map_node in_delaying;     /* groups.delaying */
         struct list timed;               /* groups.timed */

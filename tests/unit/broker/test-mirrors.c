@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Mirrored topics on a simulated broker. tests/sim/actors/mirrors.c has competing mirrors and changes of leader. */
+#include <stdio.h>
+
 #include "batch/envelope.h"
 #include "batch/filler.h"
 #include "drmqd/core/node/route.h"
@@ -592,6 +594,76 @@ TEST(a_silent_blind_or_stopped_mirror_is_not_healthy) {
         ASSERT_TRUE(is_healthy());
         ASSERT_FALSE(has_metric("\ndrmq_mirror_healthy{"));
         tear_down();
+}
+
+static enum drmq_error
+report_uncopied(struct broker_client *c, char *name, Drmq__Proto__MirrorSource *source) {
+        return access_call(c,
+                           FRAME_MIRROR_REPORT,
+                           REQUEST(MirrorReport,
+                                   mirror_report,
+                                   ONE(uncopied,
+                                       MirrorReport,
+                                       PROTO(MirrorReport,
+                                             mirror_report,
+                                             .topic = name,
+                                             .source = source,
+                                             .problem = "in use\033"))));
+}
+
+static size_t count_uncopied(struct broker_client *c) {
+        _cleanup_(broker_reply_freep) struct broker_reply *r = broker_client_wait(
+                c,
+                broker_client_send(c, FRAME_MIRRORS, REQUEST(Mirrors, mirrors), NULL, 0, NULL, 0));
+        _cleanup_(message_freep) Drmq__Proto__MirrorsResponse *m =
+                broker_reply_message(r, FRAME_MIRRORS);
+
+        for (size_t i = 0; i < m->n_uncopied; i++)
+                ASSERT_STREQ(m->uncopied[i]->problem, "in use?");
+        return m->n_uncopied;
+}
+
+TEST(reports_of_uncopied_topics_are_checked_and_limited_and_expire) {
+        char name[16];
+
+        set_up();
+        ASSERT_EQ(report_uncopied(&client, "u", /* source= */ NULL), DRMQ_ERROR_INVALID_ARGUMENT);
+        ASSERT_EQ(report_uncopied(&client, "no name", SOURCE("9")), DRMQ_ERROR_NONE);
+        ASSERT_TRUE(is_healthy());
+        ASSERT_EQ(report_uncopied(&client, "t", SOURCE("9")), DRMQ_ERROR_NONE);
+        ASSERT_FALSE(is_healthy());
+        (void) report(0, 0, 0, "");
+        ASSERT_TRUE(is_healthy());
+
+        for (unsigned i = 0; i <= MIRROR_TOPICS_MAX; i++) {
+                (void) snprintf(name, sizeof(name), "u%u", i);
+                ASSERT_EQ(report_uncopied(&client, name, SOURCE("9")), DRMQ_ERROR_NONE);
+        }
+        ASSERT_EQ(count_uncopied(&client), MIRROR_TOPICS_MAX);
+        broker_fixture_run(&node, 31 * USEC_PER_SEC);
+        ASSERT_EQ(count_uncopied(&client), 0);
+        ASSERT_EQ(report_uncopied(&client, "later", SOURCE("9")), DRMQ_ERROR_NONE);
+        ASSERT_EQ(count_uncopied(&client), 1);
+        tear_down();
+}
+
+TEST(an_uncopied_topic_needs_rights_to_be_reported_and_to_be_seen) {
+        struct access_fixture f;
+        struct broker_client eve;
+
+        access_fixture_start(&f);
+        access_add_user(&f, "eve", ROLE_USER);
+        access_allow(&f, "eve", RESOURCE_TOPIC, "hers", RIGHT_MANAGE);
+        broker_client_connect(&eve, &f.node);
+        ASSERT_EQ(access_log_in(&eve, "eve", ACCESS_PASSWORD), DRMQ_ERROR_NONE);
+        ASSERT_EQ(report_uncopied(&eve, "t", SOURCE("9")), DRMQ_ERROR_NONE);
+        ASSERT_EQ(count_uncopied(&f.admin), 0);
+        ASSERT_EQ(report_uncopied(&eve, "hers", SOURCE("9")), DRMQ_ERROR_NONE);
+        ASSERT_EQ(report_uncopied(&f.admin, "secret", SOURCE("9")), DRMQ_ERROR_NONE);
+        ASSERT_EQ(count_uncopied(&f.admin), 2);
+        ASSERT_EQ(count_uncopied(&eve), 1);
+        broker_client_end(&eve);
+        access_fixture_done(&f);
 }
 
 /* ---- Groups ---- */

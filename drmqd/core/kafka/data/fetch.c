@@ -413,8 +413,10 @@ static int respond(struct kafka_call *call) {
                         if (select_batches(call, &c, p) < 0)
                                 return -ENOMEM;
                 }
+                /* A consumer retries a storage error without limit, and tells nobody. */
                 if (e)
-                        p->error = kafka_partition_error(e->code);
+                        p->error = e->code == DRMQ_ERROR_DAMAGED ? KAFKA_CORRUPT_MESSAGE
+                                                                 : kafka_partition_error(e->code);
                 /* A follower may lag, so only the leader can say that an offset does not exist. */
                 if (p->error != KAFKA_NONE && p->is_follower)
                         p->error = KAFKA_NOT_LEADER_OR_FOLLOWER;

@@ -85,6 +85,9 @@ static int listing_add_member(struct listing *l, const struct member *m) {
         row->window = m->window;
         row->n_leased = m->n_leased;
         row->is_connected = m->owner != NULL;
+        row->lacks_corrupt =
+                m->has_met_corruption || (m->group->corrupt_end > m->group->first_offset &&
+                                          !offsets_has(&m->group->done, m->group->corrupt_end - 1));
         if (oldest) {
                 row->oldest_usec = usec_sub(l->now, oldest->begun_usec);
                 row->oldest_offset = offsets_next_gap(&m->group->done, oldest->first);

@@ -12,11 +12,11 @@
 
 #include "base/alloc.h"
 #include "base/text/format.h"
+#include "base/text/parse.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/mirrors/uncopied.h"
 
-/* A mirror that has not reported for this long is not healthy. */
-#define SILENCE_USEC (30 * USEC_PER_SEC)
 /* A check that no promotion has used is forgotten after this time. */
 #define CHECK_USEC (60 * USEC_PER_SEC)
 /* A confirmation needs a source that has not grown for QUIET_USEC, and is valid for FRESH_USEC. */
@@ -88,6 +88,7 @@ void mirror_reports_settle(struct broker *b) {
         if (term == rs->term)
                 return;
         reports_forget(rs, /* metadata= */ NULL); /* I2 */
+        uncopied_clear(b);
         rs->term = term;
         rs->since_usec = io_now(b->io);
 }
@@ -149,6 +150,8 @@ static void report_store(struct last_report *x, const Drmq__Proto__MirrorReport 
         x->report.lag = m->lag;
         x->report.lag_ms = MIN(m->lag_ms, OFFSET_MAX / USEC_PER_MSEC);
         x->report.progress_lag_ms = MIN(m->progress_lag_ms, OFFSET_MAX / USEC_PER_MSEC);
+        x->report.stalled_ms = MIN(m->stalled_ms, OFFSET_MAX / USEC_PER_MSEC);
+        x->report.progress_stalled_ms = MIN(m->progress_stalled_ms, OFFSET_MAX / USEC_PER_MSEC);
         x->report.problem = copy_printable(x->problem, REPORT_PROBLEM_MAX, m->problem);
         x->report.check = m->check;
         x->report.is_last = m->is_last;
@@ -195,15 +198,21 @@ static void fill_status(const struct broker *b, const struct topic *t, struct mi
                                          ? usec_add(x->report.progress_lag_ms * USEC_PER_MSEC,
                                                     usec_sub(io_now(b->io), x->received_usec))
                                          : 0;
+        ret->stalled_usec = ret->progress_stalled_usec = 0;
+        if (ret->has_report && state < MIRROR_PROMOTING) {
+                ret->stalled_usec =
+                        usec_add(x->report.stalled_ms * USEC_PER_MSEC, ret->lag > 0 ? silence : 0);
+                ret->progress_stalled_usec = x->report.progress_stalled_ms * USEC_PER_MSEC;
+        }
         ret->problem[0] = '\0';
 
         if (state == MIRROR_STOPPED)
                 (void) snprintf(ret->problem, n, "%s", t->mirror->error);
-        else if (state == MIRROR_PROMOTING && silence >= SILENCE_USEC)
+        else if (state == MIRROR_PROMOTING && silence >= MIRROR_SILENCE_USEC)
                 (void) snprintf(ret->problem,
                                 n,
                                 "the promotion was interrupted; run drmqctl mirrors promote again");
-        else if (state != MIRROR_PROMOTED && silence >= SILENCE_USEC)
+        else if (state != MIRROR_PROMOTED && silence >= MIRROR_SILENCE_USEC)
                 (void) snprintf(
                         ret->problem,
                         n,
@@ -277,6 +286,8 @@ struct page {
         const struct topic *topics[MIRROR_TOPICS_MAX];
         size_t n;
         const char *after;
+        const Drmq__Proto__Mirror *uncopied[MIRROR_TOPICS_MAX];
+        size_t n_uncopied;
 };
 
 static void page_add(struct page *p, const struct request *r, const char *name) {
@@ -299,6 +310,8 @@ static void page_send(const struct page *p, struct request *r) {
         }
         response.mirror = pointers;
         response.n_mirror = p->n;
+        response.uncopied = (Drmq__Proto__Mirror **) p->uncopied;
+        response.n_uncopied = p->n_uncopied;
         response.after = (char *) (p->after ?: "");
         request_answer(r, &response, NULL, 0, NULL, 0);
 }
@@ -431,16 +444,34 @@ void handle_mirrors(struct request *r) {
                 if (page.n == MIRROR_TOPICS_MAX)
                         page.after = t->name;
         }
+        for (const Drmq__Proto__Mirror *m = NULL;
+             q->n_topic == 0 && !page.after && (m = uncopied_next(r->broker, m));)
+                if (r->conn && conn_may(r->conn, RIGHT_DESCRIBE, RESOURCE_TOPIC, m->topic))
+                        page.uncopied[page.n_uncopied++] = m;
         page_send(&page, r);
+}
+
+/* The user may lack the rights for a topic that it cannot copy, so it is enough that it runs a mirror. */
+static void take_uncopied(struct request *r, Drmq__Proto__MirrorReport m, bool runs_mirror) {
+        char problem[MIRROR_PROBLEM_MAX];
+
+        m.problem = copy_printable(problem, sizeof(problem) - 1, m.problem);
+        if (topic_name_is_valid(m.topic) &&
+            (runs_mirror || (r->conn && conn_may(r->conn, RIGHT_MANAGE, RESOURCE_TOPIC, m.topic))))
+                uncopied_note(r->broker, &m);
 }
 
 void handle_mirror_report(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__MirrorReportRequest *q = NULL;
         struct page page = {};
+        bool runs_mirror = false;
 
         if (!request_unpack(r, &drmq__proto__mirror_report_request__descriptor, (void **) &q) ||
-            !admit(r, q->n_report, handle_mirror_report))
+            !admit(r, MAX(q->n_report, q->n_uncopied), handle_mirror_report))
                 return;
+        for (size_t i = 0; i < q->n_uncopied; i++)
+                if (!mirror_source_is_valid(r, q->uncopied[i]->source))
+                        return;
 
         for (size_t i = 0; i < q->n_report; i++) {
                 const struct topic *t =
@@ -454,7 +485,11 @@ void handle_mirror_report(struct request *r) {
                 x = report_get(r->broker, t);
                 if (x)
                         report_store(x, q->report[i], io_now(r->broker->io));
+                uncopied_on_copied(r->broker, t);
+                runs_mirror = true;
         }
+        for (size_t i = 0; i < q->n_uncopied; i++)
+                take_uncopied(r, *q->uncopied[i], runs_mirror);
         page_send(&page, r);
 }
 

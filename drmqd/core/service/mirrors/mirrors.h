@@ -9,13 +9,16 @@
 #include "drmqd/core/conn/request.h"
 
 #define MIRROR_PROBLEM_MAX (MIRROR_ERROR_MAX + 64u)
+/* A mirror that has not reported for this long is not healthy. */
+#define MIRROR_SILENCE_USEC (30 * USEC_PER_SEC)
 
 struct mirror_status {
         bool has_report;
         uint64_t lag;
-        usec_t lag_usec;                  /* grows while no report arrives */
-        usec_t progress_lag_usec;         /* likewise; 0: not reported */
-        char problem[MIRROR_PROBLEM_MAX]; /* empty: it is healthy */
+        usec_t lag_usec;                            /* grows while no report arrives */
+        usec_t progress_lag_usec;                   /* likewise; 0: not reported */
+        usec_t stalled_usec, progress_stalled_usec; /* as in MirrorReport */
+        char problem[MIRROR_PROBLEM_MAX];           /* empty: it is healthy */
 };
 
 int mirror_reports_new(struct mirror_reports **ret);

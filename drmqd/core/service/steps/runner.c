@@ -877,6 +877,32 @@ bool step_runner_is_stuck(const struct step_runner *y) {
         return y && (y->n_stuck > 0 || !may_read_more(y));
 }
 
+void step_runner_pending_work(const struct step_runner *y, struct pending_work *w) {
+        struct step_key key = {};
+
+        if (!y || !is_working(y) || transactions_are_paused(y->broker->transactions))
+                return;
+        for (const struct map_node *n; (n = map_find_ge(&y->steps, &key));) {
+                const struct step *step = CONTAINER_OF(n, struct step, by_key);
+
+                if (!step->key.is_watch)
+                        pending_work_add(
+                                w, 1, step->key.partition_id, step->key.offset, step->n_passed);
+                key.partition_id = step->key.partition_id + 1;
+        }
+        /* These have steps that have not been read. */
+        LIST_FOREACH(&y->shard->state->steps.active, source, struct step_source, active)
+                pending_work_add(w, 0, source->partition->id, UINT64_MAX, source->next_offset);
+        /* The end of a batch is pending only while an attempt works on it. */
+        LIST_FOREACH((struct list *) &y->attempts, x, struct attempt, link)
+                if (x->step->key.is_watch)
+                        pending_work_add(w,
+                                         0,
+                                         x->step->key.partition_id,
+                                         x->step->key.offset,
+                                         x->begun_usec);
+}
+
 void step_runner_freeze(struct step_runner *y) {
         y->is_frozen = true;
 }
