@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/map.h"
+#include "base/text/job-decline.h"
 #include "cli/connect.h"
 #include "cli/interrupt.h"
 
@@ -18,6 +19,8 @@
 #define PAUSE_SLOW_MAX_USEC (2 * USEC_PER_SEC)
 /* Time for dead letters to be written, and for busy members to hand over what they have prefetched. */
 #define LINGER_USEC USEC_PER_SEC
+/* A declined job is due within a minute, so it is among the first of those that are retried. */
+#define DECLINED_PAGES_MAX 10u
 
 void drain_done(struct drain *d) {
         d->ends = mem_free(d->ends);
@@ -42,9 +45,12 @@ static int get_status(struct drain *d, const struct drmq_group_info **ret, size_
         d->pause_usec = MIN(MAX(2 * d->pause_usec, PAUSE_MIN_USEC), PAUSE_MAX_USEC);
         d->due_usec = now + MAX(d->pause_usec, MIN(10 * (now - began), PAUSE_SLOW_MAX_USEC));
 
-        if (r == -EINPROGRESS)
-                return 0;
-        return r < 0 ? check_failed(d, r) : 1;
+        if (r < 0)
+                return r == -EINPROGRESS ? 0 : check_failed(d, r);
+        d->has_delayed = false;
+        for (size_t i = 0; i < *ret_n; i++)
+                d->has_delayed |= (*ret)[i].n_delayed > 0;
+        return 1;
 }
 
 /* The broker refills a window only when a quarter of it is free. */
@@ -160,4 +166,40 @@ int drain_is_at_end(struct drain *d, usec_t idle_usec) {
                                        paused->partition,
                                        paused->group);
         return 1;
+}
+
+static int
+find_declined(struct drain *d, const char *group, const char *topic, enum drmq_job_state state) {
+        const unsigned n_pages = state == DRMQ_JOB_READY ? 1 : DECLINED_PAGES_MAX;
+        struct drmq_job_cursor cursor = {};
+        const struct drmq_job *jobs;
+        size_t n;
+        int r = 1;
+
+        for (unsigned page = 0; r > 0 && page < n_pages; page++) {
+                r = drmq_jobs_list(
+                        d->client, group, topic, state, &cursor, DRMQ_JOBS_PAGE_MAX, &jobs, &n);
+                for (size_t i = 0; r >= 0 && i < n; i++)
+                        if (decline_is_of_command(jobs[i].error, jobs[i].error_size)) {
+                                log_error(
+                                        "Job %" PRIu32 ":%" PRIu64
+                                        " of %s is left, because its command cannot be run; see drmqctl jobs list %s %s",
+                                        jobs[i].id.partition,
+                                        jobs[i].id.offset,
+                                        topic,
+                                        group,
+                                        topic);
+                                return 1;
+                        }
+        }
+        /* An old node declines no job, and a deleted topic has none. */
+        return r >= 0 || r == -EOPNOTSUPP || r == -ENOENT ? 0 : check_failed(d, r);
+}
+
+int drain_finds_declined(struct drain *d, const char *group, const char *topic) {
+        if (!d->has_delayed)
+                return 0;
+        /* The job may have become due since the last check. */
+        return find_declined(d, group, topic, DRMQ_JOB_RETRYING)
+                       ?: find_declined(d, group, topic, DRMQ_JOB_READY);
 }

@@ -21,6 +21,7 @@ struct drain {
         struct drain_end *ends; /* of each partition at the first check, ordered by id */
         size_t n_ends;
         bool has_ends;
+        bool has_delayed;        /* the group had delayed jobs at the last check */
         uint64_t n_redelivered;  /* by the group, at the last check */
         usec_t redelivered_usec; /* when that number changed */
         usec_t due_usec;         /* no check is made before this time */
@@ -38,3 +39,7 @@ int drain_is_idle(struct drain *d, bool keeps_leases);
 /* For -e: every message that existed at the first check is finished, with another member or not due.
  * @idle_usec: how long the member has had nothing to do; 0 if it is working. */
 int drain_is_at_end(struct drain *d, usec_t idle_usec);
+
+/* For a worker that may exit: declined jobs are not due, but they would be if their command could be run. Returns 1
+ * and logs it if @topic has such a job, 0 if not, or a negative errno as above. */
+int drain_finds_declined(struct drain *d, const char *group, const char *topic);

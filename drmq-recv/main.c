@@ -19,6 +19,7 @@
 #include "cli/options.h"
 #include "cli/setting-option.h"
 #include "cli/where.h"
+#include "drmq-recv/argument-use.h"
 #include "drmq-recv/directory.h"
 #include "drmq-recv/group-options.h"
 #include "drmq-recv/last.h"
@@ -496,6 +497,7 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_UNTIL:
                 return parse_until(o, value);
         case ARG_PARTITION:
+                options_warn_of_change(o, value);
                 return parse_partitions(o, value);
         case ARG_READ_FROM:
                 return parse_read_from(o, value);
@@ -890,6 +892,34 @@ static int apply_file(struct options *o) {
         return r;
 }
 
+/* An empty $1 turns rm -rf "uploads/$1" into the removal of all uploads. */
+static int check_argument(void) {
+        const struct argument_use use = argument_use_of(arg_share.worker.command);
+        const char *cure = arg_file_path ? "\"feed = arg\"" : "--feed=arg";
+
+        if (arg_share.worker.feed == FEED_ARG) {
+                if (!use.may_use)
+                        log_warning(
+                                "With %s, the value is passed as $1, but the command never uses it. %s",
+                                cure,
+                                use.has_braces ? "Write \"$1\" instead of {}"
+                                               : "Add \"$1\" to the command");
+        } else if (use.is_joined)
+                return log_error_errno(
+                        -EINVAL,
+                        "The command joins $1 to other text, but $1 is always empty. Add %s to pass the value as $1",
+                        cure);
+        else if (use.is_word)
+                log_warning(
+                        "The command uses $1, which is always empty. Add %s to pass the value as $1",
+                        cure);
+        else if (use.has_braces)
+                log_warning(
+                        "The {} in the command is not replaced. To pass the value, add %s and write \"$1\"",
+                        cure);
+        return 0;
+}
+
 static int parse_argv(int argc, char **argv) {
         struct options o;
         const char *value;
@@ -910,7 +940,9 @@ static int parse_argv(int argc, char **argv) {
                 r = set_topics(&o, o.args, o.n_args);
         if (!options_has(&o, ARG_ACK_AFTER))
                 arg_share.acks_on_write = arg_share.worker.command;
-        return r < 0 ? r : check_options(&o);
+        if (r >= 0)
+                r = check_options(&o);
+        return r < 0 || !arg_share.worker.command ? r : check_argument();
 }
 
 /* With -e: where the partitions ended before they were subscribed to. */
@@ -991,10 +1023,17 @@ static int subscribe(drmq_consumer *k) {
         arg_until.consumer = k;
         arg_until.partitions = arg_partitions;
         arg_until.n_partitions = arg_n_partitions;
+        arg_until.awaits_transactions = !arg_group;
         for (size_t i = 0; i < arg_n_topics; i++) {
                 r = look_at(arg_topics[i]);
                 if (r != 0)
                         return r;
+        }
+        /* The consumer's end would be the start of the transaction. */
+        r = arg_until.is_held ? drmq_consumer_set_stop_at_end(k, false) : 0;
+        if (r < 0)
+                return connect_error(client, r, "Cannot set up the consumer");
+        for (size_t i = 0; i < arg_n_topics; i++) {
                 r = drmq_consumer_subscribe(
                         k, arg_topics[i], arg_partitions, arg_n_partitions, from, arg_from_value);
                 if (r < 0)
@@ -1051,6 +1090,43 @@ static int run_directory(void) {
         });
 }
 
+static bool has_end(void) {
+        return arg_exit_at_end || arg_config.until || arg_config.n_max != UINT64_MAX ||
+               arg_config.idle_usec != USEC_INFINITY;
+}
+
+static bool is_input(const char *topic) {
+        for (size_t i = 0; i < arg_n_topics; i++)
+                if (topic_matches(arg_topics[i], topic))
+                        return true;
+        return false;
+}
+
+/* A run that is meant to read a period again would otherwise succeed without any of its messages.
+ * Return: 0; a negative errno, logged unless it is -ECANCELED. */
+static int warn_of_ignored_from(void) {
+        const struct drmq_groups_survey *s;
+        const char *topic = NULL;
+        const int r = drmq_groups_survey(client, arg_group, USEC_PER_SEC, &s);
+
+        if (r == -ETIMEDOUT || r == -ENOTCONN)
+                return connect_error(client, r, "Cannot join group %s", arg_group);
+        if (r < 0)
+                return r == -ECANCELED ? r : 0;
+        for (size_t i = 0; i < s->n_queues; i++)
+                if (s->queues[i].next_offset > 0 && is_input(s->queues[i].topic))
+                        topic = s->queues[i].topic;
+        for (size_t i = 0; i < s->n_positions; i++)
+                if (is_input(s->positions[i].topic))
+                        topic = s->positions[i].topic;
+        if (topic)
+                log_warning(
+                        "Group %s has already started on %s, so --from has no effect there. To move it, use: drmqctl groups reset",
+                        arg_group,
+                        topic);
+        return 0;
+}
+
 static int run_shared(void) {
         int r = arg_stop_usec > 0 ? interrupt_repeat(arg_stop_usec, STOP_KILL_USEC) : 0;
 
@@ -1071,10 +1147,14 @@ static int run_shared(void) {
                 .waits = waits_for_topics(),
         };
         arg_share.worker.timeout_usec = arg_timeout_usec;
+        arg_share.worker.has_end = arg_exit_at_end || arg_config.idle_usec != USEC_INFINITY;
         arg_share.n_max = arg_config.n_max;
         arg_share.idle_usec = arg_config.idle_usec;
         arg_share.fail_if_empty = arg_config.fail_if_empty;
         arg_share.progress = arg_config.progress;
+        r = arg_has_from && has_end() && !arg_file_path ? warn_of_ignored_from() : 0;
+        if (r < 0)
+                return r;
         if (arg_ordered)
                 return ordered_run(client, arg_brokers, arg_config.commit_usec, &arg_share);
         r = arg_share.worker.ends_cancelled ? client_check_reports_cancelled(client) : 0;
@@ -1148,11 +1228,6 @@ static int run(void) {
         peek_free(peek);
         drmq_consumer_free(k);
         return r;
-}
-
-static bool has_end(void) {
-        return arg_exit_at_end || arg_config.until || arg_config.n_max != UINT64_MAX ||
-               arg_config.idle_usec != USEC_INFINITY;
 }
 
 int main(int argc, char **argv) {

@@ -132,6 +132,10 @@ static int is_behind(struct receiver *rc, const char *topic) {
 /* A node that has died is silent too, so --idle asks the cluster whether there really is nothing to
  * read. Return: 1 go on; 0 idle; negative errno, logged. */
 static int check_idle(struct receiver *rc) {
+        if (rc->config->until && rc->config->until->is_held) {
+                rc->recheck_usec = now_monotonic_usec() + RECHECK_USEC;
+                return 1;
+        }
         for (size_t i = 0; i < rc->config->n_topics; i++) {
                 const char *topic = rc->config->topics[i];
                 const int r = is_behind(rc, topic);
@@ -203,9 +207,7 @@ static int check_until(struct receiver *rc) {
             usec_sub(now_monotonic_usec(), MAX(u->final_usec, rc->last_usec)) <
                     rc->config->timeout_usec)
                 return r;
-        return log_error_errno(
-                -ETIMEDOUT,
-                "There are more messages before --until, but they did not arrive in time");
+        return until_time_out(u);
 }
 
 /* The first signal does not interrupt this, because the commit at the exit covers the polled messages. */

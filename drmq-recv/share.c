@@ -63,8 +63,9 @@ struct share {
         uint64_t n, n_bytes;
         unsigned n_signals; /* seen */
         bool is_leaving, has_given_up;
-        usec_t last_usec;   /* something came, or was done, or a topic is new */
-        bool lacks_corrupt; /* -e has ended without some messages, which are corrupt */
+        bool lacks_corrupt;   /* -e has ended without some messages, which are corrupt */
+        bool leaves_declined; /* -e or --idle ends the run, although a job's command cannot be run */
+        usec_t last_usec;     /* something came, or was done, or a topic is new */
 };
 
 static struct progress_state state_of(const struct share *s) {
@@ -244,6 +245,19 @@ static usec_t end_check_usec(const struct share *s) {
         return MAX(usec_add(s->last_usec, s->config->idle_usec), s->drain.due_usec);
 }
 
+/* Returns 1, or an error as drain_is_idle() does. */
+static int check_declined(struct share *s) {
+        MAP_FOREACH(&s->subscription.by_name, n) {
+                const int r =
+                        drain_finds_declined(&s->drain, s->config->group, subscription_topic(n));
+
+                s->leaves_declined = r > 0;
+                if (r != 0)
+                        return r;
+        }
+        return 1;
+}
+
 /* @has_taken: messages have just arrived. Return: as drain_is_idle(). */
 static int check_end(struct share *s, bool has_taken) {
         const usec_t idle_usec = usec_sub(now_monotonic_usec(), s->last_usec);
@@ -380,6 +394,8 @@ static int step(struct share *s) {
                 leave(s);
         checked_usec = s->drain.due_usec;
         r = check_end(s, n > 0);
+        if (r > 0 && s->worker)
+                r = check_declined(s);
         if (r == -ECANCELED && interrupt_count() > 0)
                 return 1;
         if (r < 0)
@@ -529,7 +545,8 @@ static int status(const struct share *s, int r) {
                 return s->config->is_from_file ? EXIT_USAGE : EXIT_FAILED;
         if (s->config->is_from_file && is_conflict(r))
                 return EXIT_USAGE;
-        if (s->worker && (r >= 0 || r == -EPIPE) && worker_fails_check(s->worker))
+        if (s->worker && (r >= 0 || r == -EPIPE) &&
+            (worker_fails_check(s->worker) || s->leaves_declined))
                 return EXIT_FAILED;
         if (r == -EPIPE) /* who reads has enough */
                 return EXIT_DONE;

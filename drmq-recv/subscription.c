@@ -32,6 +32,10 @@ struct subscribed {
         char name[];
 };
 
+const char *subscription_topic(const struct map_node *n) {
+        return CONTAINER_OF(n, struct subscribed, by_name)->name;
+}
+
 bool topic_is_pattern(const char *s) {
         return s[strcspn(s, "*?[")] != '\0';
 }

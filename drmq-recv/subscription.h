@@ -52,6 +52,9 @@ void subscription_init(struct subscription *s,
                        drmq_member *m);
 void subscription_done(struct subscription *s);
 
+/* Returns the topic of a node of by_name. */
+const char *subscription_topic(const struct map_node *n);
+
 /* Subscribes to what is there and was not before. Return: 0; a negative errno, logged. */
 int subscription_look(struct subscription *s);
 /* One of them was deleted. Return: whether the others go on, as a pattern is wanted; what is made anew under its

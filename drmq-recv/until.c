@@ -37,19 +37,32 @@ static bool is_wanted(const struct until *u, uint32_t partition) {
 }
 
 /* @all: the bounds as they would be without open transactions. They must be older than those of @t. */
-static void warn_of_open_transaction(const struct until *u,
-                                     const struct until_topic *t,
-                                     const struct drmq_offset_info *all,
-                                     size_t n) {
-        for (uint32_t i = 0; i < n; i++)
-                if (is_wanted(u, i) && t->bounds[i].offset < all[i].offset) {
+static void note_open_transactions(struct until *u,
+                                   struct until_topic *t,
+                                   const struct drmq_offset_info *all,
+                                   size_t n) {
+        for (uint32_t i = 0; i < n; i++) {
+                struct bound *b = t->bounds + i;
+
+                if (!is_wanted(u, i) || b->has_ended || b->offset >= all[i].offset)
+                        continue;
+                if (!u->awaits_transactions) {
                         log_warning("Stopping at offset %" PRIu64 " of %s/%" PRIu32
                                     ", because an open transaction holds back the later messages",
-                                    t->bounds[i].offset,
+                                    b->offset,
                                     t->name,
                                     i);
                         return;
                 }
+                if (!u->is_held)
+                        log_notice("Waiting for an open transaction at offset %" PRIu64
+                                   " of %s/%" PRIu32,
+                                   b->offset,
+                                   t->name,
+                                   i);
+                u->is_held = true;
+                b->offset = all[i].offset; /* I3 */
+        }
 }
 
 static int add_bounds(struct until_topic *t, size_t n) {
@@ -94,7 +107,7 @@ static int request_bounds(struct until *u, struct until_topic *t, bool is_final)
                 if (!t->bounds[i].has_ended)
                         t->bounds[i].offset = stable[i].offset;
         if (all)
-                warn_of_open_transaction(u, t, all, info->n_partitions);
+                note_open_transactions(u, t, all, info->n_partitions);
         t->is_stale = false;
         t->is_final = is_final;
         return 0;
@@ -167,6 +180,13 @@ int until_rewind(struct until *u) {
                         b->is_paused = true;
                 }
         return 0;
+}
+
+int until_time_out(const struct until *u) {
+        return log_error_errno(-ETIMEDOUT,
+                               "There are more messages before --until, but %s",
+                               u->is_held ? "an open transaction did not end within --timeout"
+                                          : "they did not arrive in time");
 }
 
 int until_is_reached(struct until *u) {

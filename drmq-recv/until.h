@@ -8,6 +8,7 @@
  *  I1  A message is printed only if it is below a bound. While the time is still to come, the bounds are the ends
  *      of the partitions, and are requested again when a message passes one.
  *  I2  The local clock decides only when the bounds are requested for the last time.
+ *  I3  An open transaction lowers a final bound only if a commit lets the next run resume there.
  *
  * The functions that can fail return a negative errno, which is logged unless a signal caused it.
  */
@@ -21,6 +22,8 @@ struct until {
         drmq_consumer *consumer;
         const uint32_t *partitions; /* 0 of them: all */
         size_t n_partitions;
+        bool awaits_transactions; /* I3 */
+        bool is_held;             /* a final bound was beyond the start of an open transaction */
         struct until_topic *topics;
         size_t n_topics, n_allocated;
         usec_t final_usec; /* since when all bounds are final; 0: they are not */
@@ -38,6 +41,9 @@ void until_done(struct until *u);
 int until_update(struct until *u, size_t n);
 bool until_admits(struct until *u, const drmq_message *m);
 int until_rewind(struct until *u);
+
+/* For a reader that has waited too long for the final bounds. Logs why, and returns -ETIMEDOUT. */
+int until_time_out(const struct until *u);
 
 /* Returns 1 if all messages from before the time have been polled, and 0 if not. */
 int until_is_reached(struct until *u);

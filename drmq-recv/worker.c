@@ -161,7 +161,7 @@ struct worker {
         bool is_broken, is_proven;
         usec_t first_usec;  /* the first command was started; 0: none yet */
         usec_t target_usec; /* is_target_compacted is valid until then */
-        bool is_target_compacted, has_warned_of_empty, has_warned_of_result;
+        bool is_target_compacted, has_warned_of_empty, has_warned_of_result, has_warned_of_argument;
         usec_t full_usec,
                 retry_usec; /* since when an output has had no room, and its next try; or 0 */
         usec_t failure_usec;
@@ -380,7 +380,7 @@ static _printf_(3, 4) void tell_failure(struct worker *w,
                                         ...) {
 
         usec_t now = now_monotonic_usec();
-        char what[128], others[48] = "";
+        char what[400], others[48] = "";
         va_list ap;
 
         if (j->outcome != JOB_DEAD && j->outcome != JOB_DECLINED && j->outcome != JOB_CANCELLED &&
@@ -439,14 +439,18 @@ static int report_failure(struct worker *w, const struct job *j, bool reject) {
 }
 
 /* Reports a failure that the command's exit status does not explain. @what follows "the command". */
-static int fail_because(struct worker *w, struct job *j, const char *what) {
+static int end_because(struct worker *w, struct job *j, bool reject, const char *what) {
         char line[512];
 
-        j->outcome = j->is_last_attempt || j->why_unfit ? JOB_DEAD : JOB_FAILED;
+        j->outcome = j->is_last_attempt || reject ? JOB_DEAD : JOB_FAILED;
         tell_failure(w, j, "%s", what);
         (void) snprintf(line, sizeof(line), "drmq-recv: the command %s\n", what);
         capture_note(j->errors, line);
-        return report_failure(w, j, /* reject= */ j->why_unfit);
+        return report_failure(w, j, reject);
+}
+
+static int fail_because(struct worker *w, struct job *j, const char *what) {
+        return end_because(w, j, /* reject= */ false, what);
 }
 
 bool worker_may_await_room(const struct worker_config *config, usec_t since_usec) {
@@ -454,26 +458,29 @@ bool worker_may_await_room(const struct worker_config *config, usec_t since_usec
                                          now_monotonic_usec() - since_usec < config->timeout_usec);
 }
 
-/* The output of @j was rejected by a full topic or disk. The job keeps its lease, and no other one starts. */
-static int await_room(struct worker *w, const struct job *j) {
+/* The output of @j was rejected by a full topic or disk (-ENOSPC), or the cluster is unavailable. The job keeps its
+ * lease, and no other one starts. */
+static int await_room(struct worker *w, const struct job *j, int error) {
         const char *what = w->config->to ? "output" : "result";
+        const bool is_full = error == -ENOSPC;
         int r;
 
-        service_status.problem = "Waiting for room";
+        service_status.problem = is_full ? "Waiting for room" : "Waiting for the cluster";
         if (w->full_usec == 0) {
                 w->full_usec = now_monotonic_usec();
-                log_warning("Waiting for room for the %s of message %" PRIu64 " of %s/%" PRIu32
-                            ": %s",
+                log_warning("Waiting %s the %s of message %" PRIu64 " of %s/%" PRIu32 ": %s",
+                            is_full ? "for room for" : "to store",
                             what,
                             j->lease.offset,
                             j->topic,
                             j->partition,
                             drmq_client_error(w->client));
         }
-        if (worker_may_await_room(w->config, w->full_usec))
+        if ((!is_full && !w->config->has_end && interrupt_count() == 0) ||
+            worker_may_await_room(w->config, w->full_usec))
                 return AWAITS_ROOM;
         r = connect_error(w->client,
-                          -ENOSPC,
+                          error,
                           "Cannot store the %s of message %" PRIu64 " of %s/%" PRIu32
                           ", so it will run again",
                           what,
@@ -510,7 +517,7 @@ static int ack_with_output(struct worker *w, struct job *j) {
         if (r == -ENOMEM)
                 return log_oom();
         if (r == -ENOSPC)
-                return await_room(w, j);
+                return await_room(w, j, r);
         if (r == -ESTALE) {
                 j->outcome = JOB_RELEASED;
                 tell_failure(w, j, "finished after the lease expired, so its output was not sent");
@@ -565,17 +572,22 @@ static int forward_empty(struct worker *w, struct job *j) {
         return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_ACK));
 }
 
-/* The output is stored, so the acknowledgement does not wait for the outlet. */
+/* The output is stored, so the acknowledgement does not wait for the outlet. The command has done its work, so no
+ * error makes it run again. */
 static int ack_with_result(struct worker *w, struct job *j) {
+        const struct job_result result = { .value = j->result.data,
+                                           .size = j->result.failed ? 0 : j->result.size,
+                                           .keep_ms = j->keep_result_ms,
+                                           .is_too_large = j->result.failed };
+        const int r = member_complete(w->member, &j->lease, &result);
         char what[400];
-        int r;
 
-        if (j->result.failed)
-                return fail_because(w, j, "printed more than the 1M limit for a result");
-        r = member_complete(
-                w->member,
-                &j->lease,
-                &(struct job_result){ j->result.data, j->result.size, j->keep_result_ms });
+        if (r >= 0 && result.is_too_large)
+                log_warning("Message %" PRIu64 " of %s/%" PRIu32
+                            " is done, but " RESULT_TOO_LARGE_TEXT,
+                            j->lease.offset,
+                            j->topic,
+                            j->partition);
         if (r == -ESTALE) {
                 j->outcome = JOB_RELEASED;
                 tell_failure(
@@ -585,13 +597,13 @@ static int ack_with_result(struct worker *w, struct job *j) {
                 return 0;
         if (r == -ECANCELED)
                 return settled(w, j, r);
-        if (r == -ENOSPC)
-                return await_room(w, j);
+        if (r == -ENOSPC || r == -ETIMEDOUT || r == -ENOTCONN || r == -EAGAIN || r == -ENOMEM)
+                return await_room(w, j, r);
         (void) snprintf(what,
                         sizeof(what),
-                        "has a result that cannot be stored: %.300s",
+                        "succeeded, but its result cannot be stored: %.300s",
                         drmq_client_error(w->client));
-        return fail_because(w, j, what);
+        return end_because(w, j, /* reject= */ true, what);
 }
 
 static int succeed(struct worker *w, struct job *j) {
@@ -700,7 +712,7 @@ static int judge(struct worker *w, struct job *j) {
 
         j->outcome = JOB_RELEASED;
         if (j->why_unfit)
-                return fail_because(w, j, j->why_unfit);
+                return end_because(w, j, /* reject= */ true, j->why_unfit);
         if (j->is_cancelled) { /* the broker ends a cancelled job when it is returned */
                 j->outcome = JOB_CANCELLED;
                 tell_failure(w, j, "was ended because the job is cancelled");
@@ -804,7 +816,7 @@ static int job_settle(struct worker *w, struct job *j) {
         if (r == AWAITS_ROOM)
                 return 0;
         if (r >= 0 && w->full_usec > 0) {
-                log_info("No longer waiting for room");
+                log_info("No longer waiting to store the %s", w->config->to ? "output" : "result");
                 w->full_usec = 0;
         }
         job_clear(w, j);
@@ -1154,6 +1166,15 @@ static int job_spawn(struct worker *w, struct job *j, const struct shown *m, str
                 job_log_field(fields, "DRMQ_GROUP", run_text_of(w->config->group));
                 job_log_field(fields, "DRMQ_TASK", a.task);
                 job_log_number(fields, "DRMQ_ATTEMPT", a.number);
+        }
+        if (w->config->feed == FEED_ARG && m->n_value == 0 && !w->has_warned_of_argument) {
+                log_warning(
+                        "Message %" PRIu64 " of %s/%" PRIu32
+                        " is empty, and so is $1. Write ${1:?} in the command to make such jobs fail",
+                        m->offset,
+                        m->topic,
+                        m->partition);
+                w->has_warned_of_argument = true;
         }
         r = command_start(&w->command, m, &a, error_fd, &j->pid, &j->output_fd);
         w->guard.groups[j - w->jobs] = j->pid = r < 0 ? 0 : j->pid;

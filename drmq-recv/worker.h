@@ -47,6 +47,7 @@ struct worker_config {
         bool keeps_headers;     /* with to: the output gets the headers of its input */
         usec_t timeout_usec;    /* --timeout */
         bool has_timeout;       /* that option was given */
+        bool has_end;           /* -e or --idle, with which that option also ends an outage */
         /* Optional. Gets the outcomes instead of the member, which may then be NULL. */
         void (*on_outcome)(void *userdata,
                            const struct drmq_lease *lease,

@@ -47,6 +47,7 @@ static int print_value(const char *p, size_t n) {
 /* Return: 0 the result is printed; 1 the job has none; a negative errno. Both are logged. */
 static int print_one(drmq_client *c, const char *job, drmq_operation *op) {
         const int r = drmq_operation_wait(op);
+        struct job_report report;
         uint32_t exit_status;
         char status[32] = "";
         const char *p;
@@ -58,7 +59,8 @@ static int print_one(drmq_client *c, const char *job, drmq_operation *op) {
                 return log_error_errno(
                         -ETIMEDOUT, "%s has not ended within --timeout, and stays queued", job);
         p = operation_job_result(op, &n, &exit_status);
-        if (r == RESULT_DONE)
+        operation_job_report(op, &report);
+        if (r == RESULT_DONE && !report.is_too_large)
                 return print_value(p, n);
 
         if (exit_status > 0)
@@ -71,12 +73,8 @@ static int print_one(drmq_client *c, const char *job, drmq_operation *op) {
                           n > 0 ? ": " : "",
                           (int) MIN(n, (size_t) ERROR_BYTES_MAX),
                           p);
-        else {
-                struct job_report report;
-
-                operation_job_report(op, &report);
+        else
                 log_error("%s has no result: %s", job, job_report_explain(&report));
-        }
         return 1;
 }
 

@@ -41,7 +41,7 @@ $(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests
 $(B)/tests/unit/tools/test-sqs-message $(B)/tests/fuzz/replay-sqs-request: $(call objects,drmq-gateway/sqs/request.c drmq-gateway/sqs/message.c)
 $(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live/live-,health.c merge.c probe.c))
 $(B)/tests/fuzz/replay-mirror-file: $(B)/obj/drmq-mirror/config.o
-$(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(B)/obj/drmq-recv/worker-file.o
+$(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(call objects,drmq-recv/worker-file.c drmq-recv/argument-use.c)
 apply_parser := $(patsubst %,obj/drmqctl/%.o,apply/items apply/parse topics/topic-settings)
 $(B)/tests/unit/tools/test-apply-format $(B)/tests/fuzz/replay-apply: $(apply_parser:%=$(B)/%)
 mirror_parsers := $(patsubst %,obj/drmq-mirror/kafka/%.o,properties records settings wire)

@@ -28,10 +28,12 @@ json_t *job_report_to_json(const struct job_report *r) {
                 [RESULT_PENDING] = "pending",     [RESULT_DONE] = "done", [RESULT_DEAD] = "dead",
                 [RESULT_CANCELLED] = "cancelled", [RESULT_GONE] = "gone",
         };
-        const char *state = states[r->state];
+        /* Clients expect a value with "done". */
+        const enum result_state shown = r->is_too_large ? RESULT_GONE : r->state;
+        const char *state = states[shown];
 
         /* clang-format off */
-        switch (r->state) {
+        switch (shown) {
         case RESULT_DONE:
                 return json_pack("{ss so}", "state", state, "value", bytes_to_json(r->value, r->size));
         case RESULT_DEAD:

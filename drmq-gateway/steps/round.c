@@ -123,14 +123,14 @@ static void fail(struct round_context *x, struct step *s, const char *why) {
 }
 
 static int complete(struct round_context *x, struct step *s, const char *value, uint64_t keep_ms) {
-        const int r =
-                value ? operation_complete(x->client,
-                                           &s->receipt,
-                                           /* runs= */ NULL,
-                                           &(struct job_result){ value, strlen(value), keep_ms },
-                                           1,
-                                           &s->settling)
-                      : client_no_memory(x->client);
+        const int r = value ? operation_complete(x->client,
+                                                 &s->receipt,
+                                                 /* runs= */ NULL,
+                                                 &(struct job_result){
+                                                         value, strlen(value), .keep_ms = keep_ms },
+                                                 1,
+                                                 &s->settling)
+                            : client_no_memory(x->client);
 
         s->is_settled = r >= 0;
         return r;

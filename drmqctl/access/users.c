@@ -113,6 +113,17 @@ static int get_new_password(const char *user, struct password *p) {
         return 0;
 }
 
+static void warn_of_other_role(drmq_client *c, const char *name) {
+        const struct drmq_user_info *u;
+        size_t n;
+
+        if (drmq_users_list(c, name, &u, &n) >= 0 && n > 0 && u->role != arg_role)
+                log_warning(
+                        "User %s already exists, and keeps the role %s. To change it, use: drmqctl users role",
+                        name,
+                        role_name(u->role));
+}
+
 static int users_add(char **args, size_t n_args, void *userdata) {
         _cleanup_(password_done) struct password p = { 0 };
         const struct view *v = userdata;
@@ -124,6 +135,8 @@ static int users_add(char **args, size_t n_args, void *userdata) {
         r = drmq_user_add(v->client, args[0], p.text[0] ? p.text : NULL, arg_role);
         if (r < 0 && !(r == -EEXIST && arg_if_not_exists))
                 return connect_error(v->client, r, "Cannot add the user");
+        if (r < 0)
+                warn_of_other_role(v->client, args[0]);
         return EXIT_DONE;
 }
 

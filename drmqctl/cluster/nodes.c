@@ -238,6 +238,17 @@ static int node_remove(char **args, size_t n_args, void *userdata) {
         return r;
 }
 
+static void warn_if_alone(drmq_client *c, uint64_t node) {
+        const struct drmq_cluster_info *info;
+
+        if (drmq_nodes(c, &info) < 0)
+                return;
+        for (const struct drmq_cluster_node *n = info->nodes; n < info->nodes + info->n_nodes; n++)
+                if (n->node_id != node && streq(n->state, "active"))
+                        return;
+        log_warning("No other node is active, so nothing can move away from node %" PRIu64, node);
+}
+
 static int node_set_drained(const struct view *v, char **args, bool on) {
         uint64_t node;
         int r;
@@ -245,8 +256,11 @@ static int node_set_drained(const struct view *v, char **args, bool on) {
         r = parse_node(args[0], &node);
         if (r != 0)
                 return r;
+        r = drmq_node_drain(v->client, node, on);
+        if (r >= 0 && on)
+                warn_if_alone(v->client, node);
         return changed(v,
-                       drmq_node_drain(v->client, node, on),
+                       r,
                        on ? "drain" : "undrain",
                        node,
                        on ? "The node's leaderships are moving to other nodes; 'drmqctl "
@@ -293,7 +307,7 @@ static const char *arg_stop_rack;
 static bool arg_stop_wait, arg_ignore_few_replicas;
 
 static const struct verb_option stop_options[] = {
-        { "rack", "RACK", "all nodes of this rack", .text = &arg_stop_rack },
+        { "rack", "RACK", "all nodes of this rack", .text = &arg_stop_rack, .selects = true },
         { "wait",
           NULL,
           "check again until they can stop, or until --timeout",

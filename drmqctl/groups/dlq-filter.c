@@ -14,16 +14,29 @@
 #include "drmqctl/groups/dlq.h"
 
 #define KINDS_MAX 1000u
+#define ERRORS_MAX 32u
 
-static const char *arg_task, *arg_error, *arg_kind, *arg_since, *arg_until;
+static const char *arg_task, *arg_errors[ERRORS_MAX + 1], *arg_kind, *arg_since, *arg_until;
+static size_t arg_n_errors;
+
+static int parse_error(const struct options *o, _unused_ int key, const char *value) {
+        const char *problem = failure_filter_check(&(struct failure_filter){ .error = value });
+
+        if (problem)
+                return options_error(o, "%s", problem);
+        if (arg_n_errors == ERRORS_MAX)
+                return options_error(o, "Option --error can be given at most %u times", ERRORS_MAX);
+        arg_errors[arg_n_errors++] = value;
+        return 0;
+}
 
 bool dlq_filter_option_at(size_t i, struct verb_option *ret) {
         static const struct verb_option options[] = {
                 { "task", "NAME", "only jobs of this task", .text = &arg_task },
                 { "error",
                   "TEXT",
-                  "only errors that contain TEXT, in any case",
-                  .text = &arg_error },
+                  "only errors that contain TEXT, in any case; if repeated, all must match",
+                  .parse = parse_error },
                 { "kind", "KIND", "only errors of this kind, from dlq errors", .text = &arg_kind },
                 { "since",
                   "TIME",
@@ -38,16 +51,19 @@ bool dlq_filter_option_at(size_t i, struct verb_option *ret) {
         if (i >= ELEMENTSOF(options))
                 return false;
         *ret = options[i];
+        ret->selects = ret->text;
         return true;
 }
 
 bool dlq_filter_is_given(void) {
-        return arg_task || arg_error || arg_kind || arg_since || arg_until;
+        return arg_task || arg_n_errors > 0 || arg_kind || arg_since || arg_until;
 }
 
 /* Returns what is wrong with the options, or NULL. */
 static const char *parse_filter(struct failure_filter *f) {
-        *f = (struct failure_filter){ .task = arg_task, .error = arg_error, .kind = arg_kind };
+        *f = (struct failure_filter){ .task = arg_task,
+                                      .more_errors = arg_errors,
+                                      .kind = arg_kind };
         if (arg_task && !arg_task[0])
                 return "Option --task is empty";
         if (arg_since && job_time_parse(arg_since, &f->since_ms) < 0)
@@ -59,14 +75,19 @@ static const char *parse_filter(struct failure_filter *f) {
         return failure_filter_check(f);
 }
 
-int dlq_filter_count(const struct view *v, char **args, struct selection *s) {
-        const char *problem = parse_filter(&s->filter);
-        int r;
+int dlq_filter_get(struct failure_filter *ret) {
+        const char *problem = parse_filter(ret);
 
-        if (problem) {
+        if (problem)
                 log_error("%s", problem);
-                return EXIT_USAGE;
-        }
+        return problem ? EXIT_USAGE : 0;
+}
+
+int dlq_filter_count(const struct view *v, char **args, struct selection *s) {
+        int r = dlq_filter_get(&s->filter);
+
+        if (r != 0)
+                return r;
         s->group = args[0];
         s->topic = args[1];
         s->sweep.deadline_usec = USEC_INFINITY;

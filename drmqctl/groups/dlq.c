@@ -248,6 +248,7 @@ struct show {
         struct map ids; /* struct named_job */
         const struct view *view;
         const struct dead_topic *letters;
+        struct failure_filter filter;
         struct output_column columns[ELEMENTSOF(letter_columns)];
         struct output *output; /* what is not shown yet; NULL: nothing */
         size_t n_rows;
@@ -313,19 +314,26 @@ static bool put_printable(struct output *o, const uint8_t *p, size_t n) {
         return text || n == 0;
 }
 
-/* Adds the cells for a header that can hold any bytes: as text, and as base64. */
-static bool put_header(const struct show *s, const drmq_message *m, const char *wanted) {
-        const void *text = NULL, *value;
-        size_t n_text = 0, n_name, n_value;
+/* Returns the value of a header that describes the failure, or NULL. */
+static const void *find_header(const drmq_message *m, const char *wanted, size_t *ret_size) {
+        const void *value;
         const char *name;
+        size_t n_name;
 
         for (size_t i = dead_headers_start(m);
-             !text && drmq_message_header(m, i, &name, &n_name, &value, &n_value) >= 0;
+             drmq_message_header(m, i, &name, &n_name, &value, ret_size) >= 0;
              i++)
-                if (n_name == strlen(wanted) && memcmp(name, wanted, n_name) == 0) {
-                        text = value;
-                        n_text = n_value;
-                }
+                if (value && n_name == strlen(wanted) && memcmp(name, wanted, n_name) == 0)
+                        return value;
+        *ret_size = 0;
+        return NULL;
+}
+
+/* Adds the cells for a header that can hold any bytes: as text, and as base64. */
+static bool put_header(const struct show *s, const drmq_message *m, const char *wanted) {
+        size_t n_text;
+        const void *text = find_header(m, wanted, &n_text);
+
         return (s->view->form == OUTPUT_JSON ? put_bytes(s->output, text, n_text)
                                              : put_printable(s->output, text, n_text)) &&
                put_base64(s->output, text, n_text);
@@ -409,8 +417,7 @@ static void load_ids(struct show *s) {
 }
 
 static void put_names(const struct show *s, const drmq_message *m) {
-        const struct run_name name = message_run_name(m);
-        const struct run_text task = name.is_schedule ? (struct run_text){} : name.task;
+        const struct run_text task = message_run_name(m).task;
         uint64_t partition = 0, offset = 0;
         const bool has_job = dead_header_number(m, DEAD_HEADER_PARTITION, &partition) &&
                              dead_header_number(m, DEAD_HEADER_OFFSET, &offset);
@@ -421,6 +428,23 @@ static void put_names(const struct show *s, const drmq_message *m) {
         output_text(s->output, has_job ? job_id_format(job, text) : NULL);
         output_text(s->output, n ? CONTAINER_OF(n, struct named_job, node)->id : NULL);
         output_text(s->output, task.n > 0 ? run_text_format(task, text, sizeof(text)) : NULL);
+}
+
+/* The fields are those that a node lists for dlq delete, so that both select the same letters. */
+static bool is_selected(const struct show *s, const drmq_message *m) {
+        struct drmq_job job = { .exit_status = -1 };
+        char task[RUN_TEXT_MAX + 1];
+        uint64_t status, died_ms = 0;
+
+        job.error = find_header(m, DEAD_HEADER_STDERR, &job.error_size)
+                            ?: find_header(m, DEAD_HEADER_REASON, &job.error_size);
+        job.error_size = MIN(job.error_size, (size_t) DRMQ_FAILURE_TEXT_MAX);
+        if (dead_header_number(m, DEAD_HEADER_EXIT_STATUS, &status))
+                job.exit_status = (int) MIN(status, (uint64_t) INT32_MAX);
+        (void) dead_header_number(m, DEAD_HEADER_TIME, &died_ms);
+        run_text_format(message_run_name(m).task, task, sizeof(task));
+        return failure_filter_matches(
+                &s->filter, &job, task, (int64_t) MIN(died_ms, (uint64_t) INT64_MAX));
 }
 
 static int show_letter(const drmq_message *m, void *userdata) {
@@ -434,6 +458,8 @@ static int show_letter(const drmq_message *m, void *userdata) {
         struct output *o;
         int r;
 
+        if (!is_selected(s, m))
+                return 0;
         r = read_raw_batch(s, m, &raw);
         raw_bytes = raw.bytes;
         if (r < 0)
@@ -487,6 +513,9 @@ static int dlq_show(char **args, size_t n_args, void *userdata) {
 
         (void) n_args;
 
+        r = dlq_filter_get(&s.filter);
+        if (r != 0)
+                return r;
         memcpy(s.columns, letter_columns, sizeof(s.columns));
         if (s.view->form == OUTPUT_PLAIN || (s.view->form == OUTPUT_AUTO && !isatty(STDOUT_FILENO)))
                 for (size_t i = PIPED_COLUMNS; i < ELEMENTSOF(s.columns); i++)
@@ -738,13 +767,16 @@ const struct verb dlq_verbs[] = {
           "count dead letters by their kind of error",
           dlq_errors,
           .example = "dlq errors billing orders --since 2h",
-          .details = "dlq retry and dlq delete take the same options.",
+          .details = "dlq show, dlq retry and dlq delete take the same options.",
           .option_at = dlq_filter_option_at },
         { "dlq show",
           "GROUP TOPIC",
           "show dead letters and why they failed",
           dlq_show,
-          .example = "dlq show billing orders" },
+          .example = "dlq show billing orders",
+          .details =
+                  "With a filter, it shows the letters that dlq retry or dlq delete would change.",
+          .option_at = dlq_filter_option_at },
         { "dlq redrive",
           "GROUP TOPIC",
           "resend each dead letter to its topic once; every group that "

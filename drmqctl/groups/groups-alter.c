@@ -209,7 +209,8 @@ static const struct verb_option alter_options[] = {
         { "queue",
           "TOPIC",
           "set --rate, --concurrency or --fair for this topic only",
-          .text = &arg_queue },
+          .text = &arg_queue,
+          .selects = true },
         {},
 };
 

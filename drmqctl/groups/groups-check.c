@@ -6,11 +6,13 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "api/api.h"
 #include "api/jobs/unjoined.h"
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/queue-config.h"
 #include "base/text/format.h"
 #include "drmqctl/groups/dlq.h"
 
@@ -48,26 +50,71 @@ static bool has_topic(const struct check *k, const char *topic) {
         return !k->topic || streq(k->topic, topic);
 }
 
-/* A topic has as many workers as its best-served partition. The topic with the fewest counts. */
-static void count_workers(struct check *k, const struct drmq_groups_survey *s) {
-        uint64_t n = 0;
-
+static void find_warning(struct check *k, const struct drmq_groups_survey *s) {
         for (size_t i = 0; i < s->n_queues; i++) {
-                const struct drmq_group_info *g = s->queues + i;
-
-                if (!has_topic(k, g->topic))
+                if (!has_topic(k, s->queues[i].topic))
                         continue;
-                if (g->is_paused)
+                k->is_known[WORKERS] = true;
+                if (s->queues[i].is_paused)
                         k->warning = "paused";
                 else if (!k->warning && survey_n_unjoined(s, i) > 0)
                         k->warning = "partitions that no worker has joined are not counted";
-                n = MAX(n, g->n_members_all);
-                if (i + 1 < s->n_queues && streq(g[1].topic, g->topic))
-                        continue;
-                k->values[WORKERS] = k->is_known[WORKERS] ? MIN(k->values[WORKERS], n) : n;
-                k->is_known[WORKERS] = true;
-                n = 0;
         }
+}
+
+static int member_compare(const void *a, const void *b) {
+        const struct drmq_group_member *x = a, *y = b;
+
+        return strcmp(x->name, y->name) ?: CMP(y->is_connected, x->is_connected);
+}
+
+/* Each HTTP request that has received jobs stays as a member without a connection, under the name of its worker. SQS
+ * clients have no names of their own. Return: the number; -ENOMEM. */
+static int64_t count_partition_workers(const struct drmq_group_info *g) {
+        _cleanup_(mem_freep) struct drmq_group_member *all = NULL;
+        int64_t n = 0;
+
+        if (g->n_members == 0 || streq(g->group, QUEUE_GROUP))
+                return (int64_t) g->n_members_all;
+        all = mem_dup(g->members, g->n_members * sizeof(*all));
+        if (!all)
+                return -ENOMEM;
+        qsort(all, g->n_members, sizeof(*all), member_compare);
+        for (size_t i = 0; i < g->n_members; i++)
+                n += i == 0 || all[i].is_connected || !streq(all[i].name, all[i - 1].name);
+        return n;
+}
+
+/* A topic has as many workers as its best-served partition. The topic with the fewest counts. */
+static int count_workers(struct check *k) {
+        const struct drmq_group_info *groups;
+        uint64_t fewest = UINT64_MAX, most = 0;
+        size_t n;
+        const int r = drmq_groups(k->client, k->group, /* with_members= */ true, &groups, &n);
+
+        if (r < 0)
+                return r;
+        for (const struct drmq_group_info *g = groups; g < groups + n; g++) {
+                const int64_t n_workers = count_partition_workers(g);
+
+                if (n_workers < 0)
+                        return client_no_memory(k->client);
+                most = MAX(most, (uint64_t) n_workers);
+                if (g + 1 < groups + n && streq(g[1].topic, g->topic))
+                        continue;
+                if (has_topic(k, g->topic))
+                        fewest = MIN(fewest, most);
+                most = 0;
+        }
+        k->values[WORKERS] = fewest == UINT64_MAX ? 0 : fewest;
+        return 0;
+}
+
+/* The rights on a queue extend to its dead letters, but not to theirs, which on_dead does not create. */
+static bool is_own_dead_topic(const struct check *k, const char *topic) {
+        char group[TOPIC_NAME_MAX + 1];
+
+        return dead_letter_split(topic, group) && streq(group, k->group);
 }
 
 /* Each topic is requested by name, because a listing would silently omit those that the user may not see. */
@@ -83,9 +130,12 @@ static int count_letters(struct check *k, const struct drmq_backlog *backlogs, s
                     dead_topic_init_for(topics + i, k->group, backlogs[i].topic) < 0)
                         r = client_no_memory(k->client);
         for (struct dead_topic *t = topics; t < topics + n; t++) {
-                if (r >= 0 && t->name && topic_name_is_valid(t->name))
+                const bool looks = r >= 0 && t->name && topic_name_is_valid(t->name);
+
+                if (looks)
                         r = dead_topic_look(k->client, t);
-                r = r == -ENOENT ? 0 : r;
+                if (r == -ENOENT || (r == -EPERM && looks && is_own_dead_topic(k, t->topic)))
+                        r = 0;
                 k->values[DEAD] += t->n_left;
                 dead_topic_done(t);
         }
@@ -97,8 +147,8 @@ static int measure_group(struct check *k) {
         const struct drmq_backlog *backlogs = NULL;
         const struct drmq_groups_survey *s;
         size_t n = 0;
-        const int r = drmq_groups_survey(k->client, k->group, /* wait_usec= */ 0, &s)
-                              ?: drmq_groups_survey_backlogs(s, &backlogs, &n);
+        int r = drmq_groups_survey(k->client, k->group, /* wait_usec= */ 0, &s)
+                        ?: drmq_groups_survey_backlogs(s, &backlogs, &n);
 
         if (r < 0)
                 return r;
@@ -120,13 +170,14 @@ static int measure_group(struct check *k) {
                            k->topic ? " on this topic" : "");
                 return -ENOENT;
         }
-        count_workers(k, s);
+        find_warning(k, s);
         if (arg_limits[WORKERS].is_set && !k->is_known[WORKERS]) {
                 client_say(k->client,
                            "--workers needs a lease group, but this group reads by offset");
                 return -EINVAL;
         }
-        return count_letters(k, backlogs, n);
+        r = count_letters(k, backlogs, n);
+        return r < 0 || !k->is_known[WORKERS] ? r : count_workers(k);
 }
 
 static const char *

@@ -1045,7 +1045,8 @@ static const struct verb_option why_options[] = {
           "the partition",
           .flag = &arg_has_partition,
           .u32 = &arg_partition,
-          .max = VIEW_PARTITIONS_MAX - 1 },
+          .max = VIEW_PARTITIONS_MAX - 1,
+          .selects = true },
         {},
 };
 
@@ -1060,7 +1061,8 @@ static const struct verb_option reset_options[] = {
           "the partition",
           .flag = &arg_has_partition,
           .u32 = &arg_partition,
-          .max = VIEW_PARTITIONS_MAX - 1 },
+          .max = VIEW_PARTITIONS_MAX - 1,
+          .selects = true },
         OPTION_YES,
         {},
 };

@@ -128,9 +128,10 @@ static void show_progress(struct wait *w, const struct queue_wait *q, bool is_fi
 
 static int print_summary(const struct wait *w, const struct queue_wait *q) {
         static const struct output_column columns[] = {
-                { NULL, "topic", OUTPUT_TEXT },
-                { NULL, "unfinished", OUTPUT_NUMBER },
-                { NULL, "dead", OUTPUT_NUMBER },
+                { NULL, "topic", OUTPUT_TEXT },       { NULL, "unfinished", OUTPUT_NUMBER },
+                { NULL, "dead", OUTPUT_NUMBER },      { NULL, "lost", OUTPUT_NUMBER },
+                { NULL, "purged", OUTPUT_NUMBER },    { NULL, "expired", OUTPUT_NUMBER },
+                { NULL, "cancelled", OUTPUT_NUMBER },
         };
         _cleanup_(output_freep) struct output *o = NULL;
 
@@ -139,6 +140,8 @@ static int print_summary(const struct wait *w, const struct queue_wait *q) {
         output_text(o, w->topic);
         output_number(o, q->n_unfinished);
         output_number(o, q->n_dead);
+        for (unsigned i = 0; i < _UNRUN_MAX; i++)
+                output_number_if_known(o, !q->lacks_unrun, q->n_unrun[i]);
         return view_show(w->view, o);
 }
 
@@ -165,6 +168,24 @@ static bool is_wrong_group(const struct wait *w) {
         return other;
 }
 
+static void report_unrun(const struct queue_wait *q) {
+        static const char *const ends[_UNRUN_MAX] = {
+                [UNRUN_LOST] = "been deleted unfinished by retention",
+                [UNRUN_PURGED] = "been purged",
+                [UNRUN_EXPIRED] = "expired",
+                [UNRUN_CANCELLED] = "been cancelled or skipped",
+        };
+
+        for (unsigned i = 0; i < _UNRUN_MAX; i++)
+                if (q->n_unrun[i] > 0)
+                        (void) log_full_errno(i == UNRUN_LOST ? LOG_ERR : LOG_WARNING,
+                                              0,
+                                              "%" PRIu64 " %s %s",
+                                              q->n_unrun[i],
+                                              plural(q->n_unrun[i], "job has", "jobs have"),
+                                              ends[i]);
+}
+
 static int wait_for_topic(struct wait *w) {
         _cleanup_(queue_wait_done) struct queue_wait q = { w->view->client, w->topic, arg_group };
         int r, has_ended;
@@ -184,13 +205,16 @@ static int wait_for_topic(struct wait *w) {
         show_progress(w, &q, /* is_final= */ true);
         if (w->view->form == OUTPUT_JSON && print_summary(w, &q) < 0)
                 return EXIT_FAILED;
+        if (has_ended > 0 && q.n_dead == 0 && arg_group && is_wrong_group(w))
+                return EXIT_FAILED;
+        report_unrun(&q);
         if (has_ended <= 0)
                 return log_error_errno(-ETIMEDOUT,
                                        "%" PRIu64 " %s not finished within --timeout",
                                        q.n_unfinished,
                                        plural(q.n_unfinished, "job has", "jobs have"));
         if (q.n_dead == 0)
-                return arg_group && is_wrong_group(w) ? EXIT_FAILED : EXIT_DONE;
+                return q.n_unrun[UNRUN_LOST] > 0 ? EXIT_FAILED : EXIT_DONE;
         log_error("%" PRIu64 " %s failed; see drmqctl dlq show %s %s",
                   q.n_dead,
                   plural(q.n_dead, "job has", "jobs have"),
@@ -211,6 +235,7 @@ struct outcome {
         char state[32], group[TOPIC_NAME_MAX + 1];
         enum result_state reported;
         uint32_t exit_status;
+        bool is_too_large;
         char *bytes; /* the result or the error, if there is one */
         size_t size;
 };
@@ -228,9 +253,10 @@ static bool on_report(_unused_ size_t i, const struct job_report *report, void *
 
         x->reported = report->state;
         x->exit_status = report->exit_status;
+        x->is_too_large = report->is_too_large;
         if (report->state == RESULT_PENDING)
                 set_state(x, report->status[0] ? report->status : "pending");
-        if (report->state != RESULT_DONE && report->state != RESULT_DEAD)
+        if ((report->state != RESULT_DONE && report->state != RESULT_DEAD) || x->is_too_large)
                 return true;
         x->size = report->size;
         x->bytes = mem_alloc0(x->size + 1);
@@ -319,7 +345,9 @@ static int print_json(const struct wait *w, const struct named_job *j, const str
                 { NULL, "error", OUTPUT_TEXT },  { NULL, "error_base64", OUTPUT_TEXT },
         };
         const bool is_done = streq(x->state, "done");
-        const char *result = is_done ? x->bytes : NULL, *error = is_done ? NULL : x->bytes;
+        const char *result = is_done ? x->bytes : NULL;
+        const char *error = !is_done ? x->bytes : x->is_too_large ? RESULT_TOO_LARGE_TEXT : NULL;
+        const size_t n_error = is_done && error ? strlen(error) : x->size;
         _cleanup_(output_freep) struct output *o = NULL;
         char text[JOB_ID_SIZE];
 
@@ -330,7 +358,7 @@ static int print_json(const struct wait *w, const struct named_job *j, const str
         output_text(o, x->state);
         output_number_if_known(o, is_done || x->exit_status > 0, is_done ? 0 : x->exit_status);
         if (!put_bytes(o, result, x->size) || !put_base64(o, result, x->size) ||
-            !put_bytes(o, error, x->size) || !put_base64(o, error, x->size))
+            !put_bytes(o, error, n_error) || !put_base64(o, error, n_error))
                 return log_oom();
         return view_show(w->view, o);
 }
@@ -353,7 +381,9 @@ static void log_failure(const struct named_job *j, const struct outcome *x) {
         if (x->exit_status > 0)
                 (void) snprintf(
                         status, sizeof(status), " with exit status %" PRIu32, x->exit_status);
-        if (streq(x->state, "dead"))
+        if (streq(x->state, "done"))
+                log_error("Job %s is done, but " RESULT_TOO_LARGE_TEXT, j->name);
+        else if (streq(x->state, "dead"))
                 log_error("Job %s failed%s%s%.*s",
                           j->name,
                           status,
@@ -400,7 +430,7 @@ static int wait_for_job(struct wait *w, struct named_job *j) {
                 log_error("Job %s has not finished within --timeout", j->name);
                 return EXIT_TIMED_OUT;
         }
-        if (streq(x.state, "done"))
+        if (streq(x.state, "done") && !x.is_too_large)
                 return w->view->form == OUTPUT_JSON ? 0 : print_result(w, &x);
         log_failure(j, &x);
         return EXIT_FAILED;
@@ -479,7 +509,8 @@ const struct verb_option jobs_wait_options[] = {
         { "group",
           "GROUP",
           "for this group, instead of the one that decides results",
-          .text = &arg_group },
+          .text = &arg_group,
+          .selects = true },
         { "timeout", "TIME", "give up after TIME (default: never)", .parse = parse_timeout },
         {},
 };

@@ -32,6 +32,8 @@ static uint64_t arg_limit;
 #define SHOWN_BYTES 60u
 /* Results that are printed together. */
 #define RESULT_ROWS 1000u
+/* The journal may get the last lines of an attempt after its end, and has another clock. */
+#define JOURNAL_MARGIN_SECONDS 5u
 #define PLAIN_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.:/@-"
 
 /* ---- List ---- */
@@ -307,12 +309,13 @@ static void make_hint(const char *topic, const struct run_info *run, struct jour
                                 topic,
                                 is_plain ? "JOB" : "POSITION",
                                 is_plain ? run->id : job_id_format(run->job, text));
-        else
+        else /* a task is logged by a child of the worker, whose pid is unknown */
                 (void) snprintf(ret->command,
                                 sizeof(ret->command),
-                                "journalctl _PID=%s --since @%" PRIu64,
-                                colon + 1,
-                                run->started_ms / 1000);
+                                "journalctl --since @%" PRIu64 " --until @%" PRIu64,
+                                (run->started_ms ?: run->ended_ms) / 1000,
+                                MAX(run->started_ms, run->ended_ms) / 1000 +
+                                        JOURNAL_MARGIN_SECONDS);
 }
 
 /* The history also knows jobs without an id, and the previous worker of a job that runs again. This invalidates @d. */
@@ -335,6 +338,7 @@ static void put_hint(const struct view *v,
                                               .worker = d->worker,
                                               .job = d->position,
                                               .started_ms = (uint64_t) d->started_ms,
+                                              .ended_ms = (uint64_t) d->ended_ms,
                                               .status = d->exit_status },
                           &hint);
         if ((has_failed || d->error) && d->group &&
@@ -632,6 +636,7 @@ static const struct verb_option jobs_options[] = {
           "STATE",
           "ready, delayed, retrying, running or dead",
           .text = &arg_job_state,
+          .selects = true,
           .completes = "ready|delayed|retrying|running|dead" },
         { "limit", "N", "show at most N jobs (default 100)", .u64 = &arg_limit, .min = 1 },
         { "cursor", "CURSOR", "continue an earlier listing", .text = &arg_cursor },

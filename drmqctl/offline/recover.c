@@ -434,7 +434,12 @@ finish:
 
 static const struct verb_option recover_options[] = {
         { "data-dir", "DIR", "data directory of a surviving node", .text = &arg_data_dir },
-        { "shard", "N", "only this shard", .flag = &arg_has_shard, .u64 = &arg_shard },
+        { "shard",
+          "N",
+          "only this shard",
+          .flag = &arg_has_shard,
+          .u64 = &arg_shard,
+          .selects = true },
         { "accept-loss",
           NULL,
           "perform the recovery; data that only other nodes had is lost",

@@ -37,9 +37,9 @@ static int read_token(const char *argument, struct join_token *ret) {
                                 password_error(r));
                 /* The file may hold the whole command that "cluster token" prints. */
                 word = strstr(text, " drmq_");
-                if (word)
-                        *strchrnul(word + 1, ' ') = '\0';
-                argument = word ? word + 1 : text;
+                word = word ? word + 1 : text + strspn(text, " \t");
+                word[strcspn(word, " \t")] = '\0';
+                argument = word;
         }
         if (join_token_parse(argument, strlen(argument), ret) < 0)
                 return log_error_errno(

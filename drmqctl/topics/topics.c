@@ -391,6 +391,28 @@ static int create(const struct view *v, const char *const *names, size_t n, stru
         return 0;
 }
 
+/* With --if-not-exists, a topic may be other than was asked for. */
+static void warn_of_differences(drmq_client *c, const char *name) {
+        uint64_t settings[DRMQ_SETTINGS_MAX];
+        const struct drmq_topic_info *t;
+        const char *option = NULL;
+
+        if (arg_settings.n > 0 && drmq_topic_settings(c, name, settings) >= 0)
+                for (const struct drmq_topic_setting *s = arg_settings.items;
+                     s < arg_settings.items + arg_settings.n;
+                     s++)
+                        if (s->key < DRMQ_SETTINGS_MAX && settings[s->key] != s->value)
+                                option = topic_setting_def(s->key)->name;
+        if (arg_n_partitions > 0 && drmq_topic_describe(c, name, &t) >= 0 &&
+            t->n_partitions != arg_n_partitions)
+                option = "partitions";
+        if (option)
+                log_warning(
+                        "Topic %s already exists, and keeps its own value for --%s. To change it, use: drmqctl topics alter",
+                        name,
+                        option);
+}
+
 static int create_arguments(const struct view *v, char **args, size_t n_args, struct tally *t) {
         int r;
 
@@ -516,6 +538,8 @@ static int topics_create(char **args, size_t n_args, void *userdata) {
                                 return EXIT_USAGE;
                         }
                 r = create_arguments(v, args, n_args, &t);
+                for (size_t i = 0; r >= 0 && arg_if_not_exists && i < n_args; i++)
+                        warn_of_differences(v->client, args[i]);
         }
 
         if (t.n_done > 0)
@@ -801,13 +825,18 @@ static const struct verb_option alter_options[] = {
 };
 
 static const struct verb_option purge_options[] = {
-        { "before", "WHERE", "only messages before this offset or time", .text = &arg_before },
+        { "before",
+          "WHERE",
+          "only messages before this offset or time",
+          .text = &arg_before,
+          .selects = true },
         { "partition",
           "N",
           "the partition",
           .flag = &arg_has_partition,
           .u32 = &arg_partition,
-          .max = VIEW_PARTITIONS_MAX - 1 },
+          .max = VIEW_PARTITIONS_MAX - 1,
+          .selects = true },
         OPTION_YES,
         {},
 };

@@ -953,6 +953,7 @@ void operation_job_report(const drmq_operation *op, struct job_report *ret) {
                 .state = (enum result_state) w->result,
                 .value = w->value.data ?: (const void *) "",
                 .size = w->value.size,
+                .is_too_large = w->is_too_large,
                 .exit_status = w->exit_status,
                 .attempt = w->attempt,
                 .n_snoozes = w->n_snoozes,

@@ -9,6 +9,7 @@
 #include "base/fs.h"
 
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
+#define BLANKS " \t\r\v\f"
 
 static int read_line(FILE *f, char *line, size_t n_max) {
         size_t n = 0;
@@ -62,7 +63,18 @@ int password_read(const char *path, char ret[static PASSWORD_BYTES_MAX + 1]) {
 }
 
 int token_read(const char *path, char ret[static OIDC_TOKEN_BYTES_MAX + 1]) {
-        return read_secret(path, ret, OIDC_TOKEN_BYTES_MAX);
+        const int r = read_secret(path, ret, OIDC_TOKEN_BYTES_MAX);
+        const char *token;
+        size_t n;
+
+        if (r < 0)
+                return r;
+        token = ret + strspn(ret, BLANKS);
+        for (n = strlen(token); n > 0 && strchr(BLANKS, token[n - 1]);)
+                n--;
+        memmove(ret, token, n);
+        ret[n] = '\0';
+        return n > 0 ? 0 : -ENODATA;
 }
 
 const char *password_error(int error) {

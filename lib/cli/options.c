@@ -185,6 +185,15 @@ static int check_exclusions(const struct options *o) {
         return 0;
 }
 
+void options_warn_of_change(const struct options *o, const char *value) {
+        const char *first = o->first_values[o->current - o->specs];
+
+        if (first && !streq(first, value))
+                log_warning(
+                        "Option --%s was given with several values, and only the last one applies",
+                        o->current->name);
+}
+
 /* Stores the value of the current option where its verb wants it. Returns 1, 0 if the option is the caller's to
  * handle, or a negative errno. */
 static int store(const struct options *o, const char *value) {
@@ -192,6 +201,8 @@ static int store(const struct options *o, const char *value) {
         uint64_t n = 0;
         int r = 0;
 
+        if (v->selects)
+                options_warn_of_change(o, value);
         if (v->flag)
                 *v->flag = true;
         if (v->text)
@@ -240,6 +251,8 @@ static int next_option(struct options *o, const char **ret_value) {
         if (id == OPTION_VERSION)
                 return help_print_version(o->program);
 
+        if (!o->first_values[o->current - o->specs])
+                o->first_values[o->current - o->specs] = optarg;
         *ret_value = optarg;
         return id;
 }

@@ -71,6 +71,7 @@ struct verb_option {
 
         uint64_t min, max; /* for @u32 and @u64; a @max of 0 is the maximum of the type */
         int key;           /* for @parse */
+        bool selects;      /* it says what to act on, so a second value causes a warning */
 };
 
 /* The last lines of every table. options_next() deals with them itself. */
@@ -137,6 +138,7 @@ struct options {
         struct verb_option verb_options[OPTIONS_MAX];
         size_t n_specs, n_verb_options;
         bool is_seen[OPTIONS_MAX]; /* by place in @specs */
+        const char *first_values[OPTIONS_MAX];
         /* These also have the options of the other verbs. */
         char short_options[2 * OPTIONS_MAX + 3];
         struct option long_options[OPTION_NAMES_MAX + 1];
@@ -197,3 +199,6 @@ int options_choice(const struct options *o,
                    const char *value,
                    const char *const *names,
                    unsigned *ret);
+
+/* For an option that says what to act on, whose second value replaces the first. Scripts may rely on that. */
+void options_warn_of_change(const struct options *o, const char *value);

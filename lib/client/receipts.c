@@ -156,6 +156,7 @@ static int part_start(struct receipts *t,
         hold.is_return = config->is_return;
         settle.reason.data = (uint8_t *) config->reason;
         settle.reason.len = config->n_reason;
+        settle.is_too_large = config->results && config->results->is_too_large;
         settle.is_start = config->is_start;
         settle.is_declined = config->is_declined;
         settle.disables_breaker = config->disables_breaker;

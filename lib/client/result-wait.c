@@ -24,6 +24,7 @@ static void request_result(_unused_ struct io_timer *t, void *userdata) {
 
         q.partition_id = w->partition_id;
         q.offset = w->offset;
+        q.knows_too_large = true;
         if (call_start(&w->call, w->roster, w->shard, FRAME_RESULT_GET, &q, deadline(w)) < 0)
                 fail(w, -ENOMEM, "out of memory");
 }
@@ -57,6 +58,7 @@ static void on_result(struct result_wait *w, const Drmq__Proto__ResultGetRespons
                 fail(w, -EPROTO, "invalid response from the node");
         else if (m->state != DRMQ__PROTO__RESULT_STATE__RESULT_PENDING || so_far >= w->wait_usec) {
                 w->result = (int) m->state;
+                w->is_too_large = m->is_too_large;
                 w->exit_status = m->exit_status;
                 w->attempt = m->attempt;
                 w->n_snoozes = m->n_snoozes;

@@ -17,6 +17,7 @@ struct result_wait {
         int result; /* -EINPROGRESS; a ResultState; an error, which the text describes */
         char text[CALL_TEXT_MAX];
         struct slice value;
+        bool is_too_large;
         uint32_t exit_status, attempt, n_snoozes;
         char *status, *last_error; /* as in ResultGetResponse; NULL without memory */
 

@@ -39,6 +39,9 @@ bool failure_filter_matches(const struct failure_filter *f,
             (f->until_ms != 0 && time_ms > f->until_ms) ||
             (f->error && !error_contains(job, f->error)))
                 return false;
+        for (const char *const *part = f->more_errors; part && *part; part++)
+                if (!error_contains(job, *part))
+                        return false;
         if (!f->kind)
                 return true;
         error_kind_of(job->error, job->error_size, job->exit_status, &kind);

@@ -111,11 +111,26 @@ is_cleaned_up() { prints_nothing all_of "$topic"; }
         expect 3
         prints b
         says 'failed with exit status 9: broken'
-        says 'the 1M limit for a result'
+        says 'is done, but its result was too large'
+        result 7
+        replies 200 '.state == "gone" and (.error | test("too large")) and (has("value") | not)'
         run_timeout drmq-send "$topic" --wait-result --json <<<'{"value":"echo c","dedup_id":"c","headers":{"a":"b"}}'
         prints c
         run_timeout drmq-send "$topic" --keep-result 31d x
         expect 2
+}
+
+@test "a worker with several jobs counts once, and the journal of its failure is not limited to its process" {
+        drmq-send "$topic" a b c
+        for name in one:1 one:1 two:2; do
+                http POST "$queue/receive" -d "{\"wait_ms\":20000,\"lease_ms\":600000,\"consumer_id\":\"$name\"}"
+        done
+        drmqctl groups check g "$topic" --json | jq -e '.workers == 2'
+        began=$(date +%s)
+        http POST "$queue/nack" -d "{\"lease\":$(jq '.messages[0].lease' "$reply"),\"delay_ms\":600000}"
+        hint=$(drmqctl jobs show "$topic" 2 --json | jq -r .journal_command)
+        [[ $hint =~ ^journalctl\ --since\ @([0-9]+)\ --until\ @([0-9]+)$ ]]
+        ((BASH_REMATCH[1] <= $(date +%s) && BASH_REMATCH[1] > began - 600 && BASH_REMATCH[2] > began))
 }
 
 @test "another group neither replaces a result nor ends a job" {

@@ -225,6 +225,8 @@ http_status() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_cod
         add_user app
         as app drmqctl tokens create app --label ci --expires 1h >"$token"
         [ "$(drmqctl -b "$TCP" --token-file "$token" whoami)" = $'app\tuser' ]
+        printf ' %s \t\r\n' "$(<"$token")" >"$token.padded"
+        [ "$(drmqctl -b "$TCP" --token-file "$token.padded" whoami)" = $'app\tuser' ]
         denied app 'may not' drmqctl tokens create billing
         denied anonymous 'User app may not' drmqctl --token-file "$token" tokens create app
         run grep -rlaF "$(cat "$token")" "$(drmqd_dir)" --exclude socket

@@ -81,7 +81,7 @@ alone() {
         alone 1 drmq-send orders kept
         alone 2 true
         init
-        set_up 2 join "$(secure 1)" - <token 3>&- &
+        set_up 2 join "$(secure 1)" - <<<"$(<token) " 3>&- &
         set_up 3 join "$(secure 1)" "$(<token)"
         wait $!
         wait_until on 3 status >/dev/null

@@ -73,7 +73,7 @@ await scenario("", async (page) => {
     await page.getByLabel("Find a job by its id").click();
     await page.keyboard.type("invoice-4711\n");
     await shows(region(page, "Last error"), /CardError: <b>expired<\/b>\s+at charge/);
-    await shows(region(page, "Journal"), /Run this on web-1\s+journalctl _PID=4242 --since @\d{10}/);
+    await shows(region(page, "Journal"), /Run this on web-1\s+journalctl --since @\d{10} --until @\d{10}/);
     await shows(entry(page, "Attempt 1"), /failed.*the bank did not respond/s);
     await shows(region(page, "Arguments"), /4711,\s+"<i>EUR<\/i>"/);
     await fitsPhone(page, "job");

@@ -88,7 +88,7 @@ void scrubber_doubt_entries(struct scrubber *x,
                             uint64_t first_index,
                             uint64_t last_index) {
         struct finding *f = scrub_suspect(
-                x, &(struct scrub_place){ s->number, FILE_DATA, first_index, last_index });
+                x, &(struct scrub_place){ s->number, FILE_DATA, first_index, last_index, 0 });
 
         if (f) /* otherwise the next pass finds it */
                 f->is_from_reader = !f->is_confirmed;

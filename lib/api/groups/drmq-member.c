@@ -1064,7 +1064,13 @@ static int member_finish(drmq_member *m,
 int member_complete(drmq_member *m,
                     const struct drmq_lease *lease,
                     const struct job_result *result) {
-        return member_finish(m, lease, result, /* nack= */ NULL);
+        /* An older leader would store an empty result. The call lets the client learn the present level. */
+        const int r = result->is_too_large ? client_check_level(m->client,
+                                                                FEATURE_LEVEL_LARGE_RESULTS,
+                                                                "results that are too large")
+                                           : 0;
+
+        return r < 0 ? r : member_finish(m, lease, result, /* nack= */ NULL);
 }
 
 int member_decline(drmq_member *m,
@@ -1137,7 +1143,9 @@ _public_ int drmq_member_ack_with_result(drmq_member *m,
                 return -EINVAL;
         }
         return member_complete(
-                m, lease, &(struct job_result){ value ?: "", size, keep_usec / USEC_PER_MSEC });
+                m,
+                lease,
+                &(struct job_result){ value ?: "", size, .keep_ms = keep_usec / USEC_PER_MSEC });
 }
 
 _public_ void drmq_member_sums(const drmq_member *m, struct drmq_member_sums *ret) {

@@ -35,8 +35,12 @@ _public_ int drmq_result_wait(drmq_client *c,
         if (r >= 0)
                 r = drmq_operation_wait(op);
         c->is_nonblocking = is_nonblocking;
-        if (r >= 0) {
+        if (r >= 0)
                 operation_job_report(op, &report);
+        if (r >= 0 && report.is_too_large) {
+                client_say(c, "%s", job_report_explain(&report));
+                r = -EMSGSIZE;
+        } else if (r >= 0) {
                 client_forget(c);
                 copy = client_keep(c, report.size + 1);
                 if (copy) {
@@ -51,6 +55,8 @@ _public_ int drmq_result_wait(drmq_client *c,
 }
 
 const char *job_report_explain(const struct job_report *r) {
+        if (r->is_too_large)
+                return "the job is done, but " RESULT_TOO_LARGE_TEXT;
         if (r->state == RESULT_CANCELLED)
                 return "it was cancelled";
         if (streq(r->status, RESULT_STATUS_EXPIRED))
@@ -102,6 +108,7 @@ static void on_looked_up(struct call *call,
                 .state = (enum result_state) m->state,
                 .value = l->value.data ?: (const void *) "",
                 .size = l->value.size,
+                .is_too_large = m->is_too_large,
                 .exit_status = m->exit_status,
                 .attempt = m->attempt,
                 .n_snoozes = m->n_snoozes,
@@ -127,6 +134,7 @@ static int lookup_start(struct lookup *l,
         q.partition_id = t->partitions[query->partition].id;
         q.offset = query->offset;
         q.n_jobs = query->n_jobs;
+        q.knows_too_large = true;
         q.group = (char *) (group ?: "");
         lookup_clear(l);
         if (call_start(&l->call,

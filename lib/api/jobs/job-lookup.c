@@ -190,9 +190,11 @@ static bool on_report(_unused_ size_t i, const struct job_report *report, void *
         struct job_description *d = s->description;
 
         d->state = keep_text(s, report->status, strlen(report->status)) ?: states[report->state];
-        d->has_result = report->state == RESULT_DONE;
+        d->has_result = report->state == RESULT_DONE && !report->is_too_large;
         d->exit_status = report->exit_status;
-        if (report->state == RESULT_DEAD) {
+        if (report->is_too_large)
+                d->error = job_report_explain(report);
+        else if (report->state == RESULT_DEAD) {
                 d->error = keep_text(s, report->value, report->size);
                 d->attempts = report->attempt;
         } else if (report->state == RESULT_PENDING) {

@@ -15,7 +15,12 @@ struct awaited_partition {
         char group[TOPIC_NAME_MAX + 1];
         uint64_t n_below, n_beyond; /* unfinished jobs below the end, and unfinished successors */
         uint64_t n_deaths, cursor;
-        uint64_t *successors; /* sorted; at most one for each job record of the shard */
+        Drmq__Proto__JobTotals totals; /* of the last poll, if has_totals */
+        bool has_totals;
+        uint64_t n_unrun[_UNRUN_MAX];
+        uint64_t n_idle_lost;  /* of n_unrun[UNRUN_LOST]: before the group had ended any job */
+        uint64_t n_other_lost; /* deleted unfinished, but not below the end */
+        uint64_t *successors;  /* sorted; at most one for each job record of the shard */
         size_t n_successors, n_allocated;
 };
 
@@ -43,6 +48,87 @@ void queue_wait_done(struct queue_wait *w) {
         mem_free(w->partitions);
 }
 
+static uint64_t rise(uint64_t before, uint64_t after) {
+        return after - MIN(before, after);
+}
+
+/* Moves up to @n of the *@n_left jobs to @kind. */
+static void explain(struct awaited_partition *p, enum unrun kind, uint64_t n, uint64_t *n_left) {
+        n = MIN(n, *n_left);
+        p->n_unrun[kind] += n;
+        *n_left -= n;
+}
+
+/* Finds out how the @n jobs have ended that have finished since the last poll (I2). */
+static void
+explain_finished(struct awaited_partition *p, const Drmq__Proto__JobTotals *now, uint64_t n) {
+        Drmq__Proto__JobTotals *old = &p->totals;
+        const uint64_t n_trimmed = rise(old->first_offset, MIN(now->first_offset, p->end));
+        const bool is_same_group = old->group_id == now->group_id;
+        uint64_t n_ended, n_lost, n_deleted;
+
+        if (!is_same_group) {
+                old->n_ended = old->n_lost = 0;
+                old->n_expired = old->n_expired_ahead;
+        }
+        n_ended = now->group_id != 0 ? rise(old->n_ended, now->n_ended)
+                                     : MIN(n_trimmed, rise(old->first_offset, now->read_offset));
+        n_lost = rise(old->n_lost, now->n_lost);
+        /* A group has not counted the jobs that were deleted before it began. */
+        if (now->group_id == 0)
+                n_lost = n_trimmed - n_ended;
+        else if (!is_same_group && !now->has_gaps)
+                n_lost = rise(n_ended + now->n_expired, n);
+        n_deleted = MIN(MIN(n_lost, n_trimmed), n);
+        p->n_other_lost += n_lost - n_deleted;
+        n -= n_deleted;
+        explain(p, UNRUN_PURGED, rise(old->first_offset, now->purge_offset), &n_deleted);
+        p->n_idle_lost += now->n_ended == 0 ? n_deleted : 0;
+        explain(p, UNRUN_LOST, UINT64_MAX, &n_deleted);
+        explain(p, UNRUN_EXPIRED, rise(old->n_expired, now->n_expired), &n);
+        /* A queue may already have deleted a cancelled job, together with its mark. */
+        explain(p,
+                UNRUN_CANCELLED,
+                MAX(rise(old->n_cancelled, now->n_cancelled), now->has_gaps ? 0 : rise(n_ended, n)),
+                &n);
+}
+
+static void note_totals(struct awaited_partition *p, const Drmq__Proto__JobCount *count) {
+        p->wait->lacks_unrun |= !count->totals;
+        if (count->totals && p->has_totals)
+                explain_finished(p, count->totals, rise(count->n_unfinished, p->n_below));
+        else if (count->totals) {
+                p->n_unrun[UNRUN_EXPIRED] += count->totals->n_expired_ahead;
+                p->n_unrun[UNRUN_CANCELLED] += count->totals->n_cancelled_ahead;
+        }
+        p->has_totals = count->totals;
+        if (p->has_totals)
+                p->totals = *count->totals;
+}
+
+static void sum_unrun(struct queue_wait *w) {
+        memset(w->n_unrun, 0, sizeof(w->n_unrun));
+        for (struct awaited_partition *p = w->partitions; p < w->partitions + w->n_partitions;
+             p++) {
+                const uint64_t n_cancelled =
+                        MIN(p->n_unrun[UNRUN_CANCELLED], (uint64_t) p->n_successors);
+                uint64_t n_deleted = 0;
+
+                for (unsigned i = 0; i < _UNRUN_MAX; i++)
+                        w->n_unrun[i] += p->n_unrun[i];
+                /* A replaced job lives on as its successor. It is cancelled, and may be deleted before the next poll. */
+                w->n_unrun[UNRUN_CANCELLED] -= n_cancelled;
+                w->n_unrun[UNRUN_LOST] -= MIN(p->n_idle_lost, p->n_successors - n_cancelled);
+                for (const uint64_t *s = p->successors; s && s < p->successors + p->n_successors;
+                     s++)
+                        if (*s < p->totals.first_offset &&
+                            (p->totals.group_id != 0 ? n_deleted++ < p->n_other_lost
+                                                     : *s >= p->totals.read_offset))
+                                w->n_unrun[*s < p->totals.purge_offset ? UNRUN_PURGED
+                                                                       : UNRUN_LOST]++;
+        }
+}
+
 static int on_counted(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__JobFindResponse *m = (const void *) answer;
         struct awaited_partition *p = userdata;
@@ -59,6 +145,7 @@ static int on_counted(int r, const ProtobufCMessage *answer, void *userdata) {
         for (size_t i = 0; i < count->n_successor; i++)
                 p->successors[p->n_successors++] = count->successor[i];
         (void) snprintf(p->group, sizeof(p->group), "%s", m->job[0]->group);
+        note_totals(p, count);
         p->n_below = count->n_unfinished;
         p->n_beyond += count->n_unfinished_successors;
         p->n_deaths = count->n_dead;
@@ -115,6 +202,7 @@ static int count_jobs(struct queue_wait *w, bool with_successors) {
                 n += p->n_below + (with_successors ? p->n_beyond : 0);
         }
         w->n_unfinished = n;
+        sum_unrun(w);
         return 0;
 }
 

@@ -7,10 +7,15 @@
  *
  *  I1  A dead letter can be retried while the letters are listed. The wait therefore ends only if all jobs are
  *      finished, and have the same successors, both before and after that listing.
+ *  I2  A group keeps only totals, which also count later jobs. Each poll therefore explains no more jobs than have
+ *      finished since the previous one.
  */
 
 #include "base/text/parse.h"
 #include "drmq.h"
+
+/* How a job can finish without having succeeded or died. */
+enum unrun { UNRUN_LOST, UNRUN_PURGED, UNRUN_EXPIRED, UNRUN_CANCELLED, _UNRUN_MAX };
 
 /* The caller sets the first four fields of a zeroed one. */
 struct queue_wait {
@@ -19,7 +24,8 @@ struct queue_wait {
         const char *group; /* NULL: the one that decides results */
         bool tracks_dead;  /* otherwise n_dead is set only at the end */
 
-        uint64_t n_unfinished, n_dead;
+        uint64_t n_unfinished, n_dead, n_unrun[_UNRUN_MAX];
+        bool lacks_unrun; /* a node is too old to report that */
         /* Groups that have such jobs, or NULL. An absent group's name is empty if the topic has no group. */
         const char *paused_group, *absent_group, *failed_group;
 

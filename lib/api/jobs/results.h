@@ -19,6 +19,7 @@ struct job_report {
         const void
                 *value; /* the result, the error of a dead job, or the progress of a pending one */
         size_t size;
+        bool is_too_large; /* the job is done, but the value is not its result */
         uint32_t exit_status;
         uint32_t attempt; /* this and the rest are as in ResultGetResponse */
         uint32_t n_snoozes;
@@ -29,7 +30,7 @@ struct job_report {
         size_t n_neighbors;
 };
 
-/* Says why a job that is cancelled or gone has no result. */
+/* Says why a job that is cancelled, gone or too large has no result. */
 const char *job_report_explain(const struct job_report *r);
 
 /* Like an acknowledgement by drmq_receipts_settle(), with a result for each receipt unless @results is NULL.

@@ -14,6 +14,7 @@
 
 #define FEATURE_LEVEL_RESULTS 9u
 #define FEATURE_LEVEL_DECIDERS 11u
+#define FEATURE_LEVEL_LARGE_RESULTS 14u
 #define RESULT_PREFIX "drmq-results."
 #define RESULT_NAME_SIZE (sizeof(RESULT_PREFIX) + TOPIC_NAME_MAX)
 /* The header by which a job asks its worker to store the result, and for how long. */
@@ -24,6 +25,10 @@
 /* The header that tells the job's topic from an earlier one of the same name. */
 #define RESULT_HEADER_PARTITION_ID "drmq-result-partition-id"
 #define RESULT_BYTES_MAX (UINT32_C(1) << 20)
+/* Marks the empty message that stands for a larger result. It is the first header and has no value, so that an older node,
+ * such as a standby, finds no result instead of an empty one. */
+#define RESULT_HEADER_TOO_LARGE "drmq-result-too-large"
+#define RESULT_TOO_LARGE_TEXT "its result was too large to be stored (the limit is 1M)"
 /* Also the retention of the topic. */
 #define RESULT_KEEP_MS_MAX (UINT64_C(30) * 24 * 60 * 60 * 1000)
 
@@ -47,6 +52,7 @@ struct job_result {
         const void *value;
         size_t size;
         uint64_t keep_ms;
+        bool is_too_large; /* only that is stored, and the size is 0; all results of a request agree in this */
 };
 
 struct job_query {

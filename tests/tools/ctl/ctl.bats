@@ -278,3 +278,33 @@ on_terminal() {
         done
         stop_drmqd shards
 }
+
+@test "a request that has no effect gets a warning, and a second selection is rejected" {
+        drmqctl topics create kept --partitions 2 --retention 1h
+        drmqctl users add kept --no-password
+        drmq-send kept a
+        drmq-recv kept -g leases -e
+        drmq-recv kept -g offsets --ordered -e
+        while IFS='|' read -r wanted message command; do
+                # shellcheck disable=SC2086
+                run_timeout $command </dev/null
+                expect "$wanted"
+                if [ -n "$message" ]; then says "$message"; else silent; fi
+        done <<'END'
+0||drmqctl topics create kept --if-not-exists --partitions 2 --retention 1h --cleanup delete
+0|own value for --partitions|drmqctl topics create kept --if-not-exists --partitions 3
+0|own value for --retention|drmqctl topics create kept --if-not-exists --retention 2h
+0||drmqctl users add kept --if-not-exists --no-password
+0|keeps the role user|drmqctl users add kept --if-not-exists --no-password --admin
+0|nothing can move|drmqctl node drain 1
+0||drmqctl node undrain 1
+0|--from has no effect|drmq-recv kept -g leases --from -1h -e
+0|--from has no effect|drmq-recv kept -g offsets --ordered --from -1h -e
+0||drmq-recv kept -g new --from -1h -e
+0||drmq-recv kept --partition 0 --partition 0 -e
+0|only the last one applies|drmq-recv kept --partition 0 --partition 1 -e
+0|only the last one applies|drmqctl topics purge kept --partition 0 --partition 1 --yes
+0|only the last one applies|drmqctl groups reset leases kept --to end --partition 0 --partition 1
+0|only the last one applies|drmqctl groups alter leases --queue a --queue kept --rate 1/s
+END
+}

@@ -30,6 +30,17 @@ teardown_file() { stop_drmqd; }
         [ "$(drmqctl metrics | grep 'topic="ticks"' | grep -o 'task="[^"]*"' | sort -u | xargs)" = 'task= task=named' ]
 }
 
+@test "a schedule names its dead letters, so that they can be selected by that name" {
+        drmqctl schedules add nightly nights --every 1h
+        drmqctl schedules run nightly
+        drmq-send nights other
+        timeout 60 drmq-recv nights -g workers -e --exec 'exit 100'
+        has_letters() { drmqctl dlq show workers nights --json | jq -se 'map(.task) == ["nightly", null]'; }
+        wait_until has_letters
+        drmqctl jobs show nights 0:0 --json | jq -e '.task == "nightly"'
+        drmqctl dlq retry workers nights --task nightly --yes --json | jq -se 'map(.job) == ["0:0"]'
+}
+
 @test "each job comes with its own id, across batches, partitions and jobs without one" {
         drmqctl topics create mixed --partitions 2
         for round in 1 2 3; do

@@ -573,6 +573,18 @@ serves_store() { # NODE
         grep 'because group billing decides' "$(drmqd_dir deciders)/log"
 }
 
+@test "a directory remembers that a result was too large" {
+        dir=$(drmqd_dir large)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/large-results/stopped.tar.gz"
+        drmqctl log verify "$dir/data"
+        as_of "$dir/data" start_drmqd_as large
+        run_timeout drmqctl -b "unix:$dir/socket" jobs wait jobs 0
+        stop_drmqd large
+        expect 1
+        says 'is done, but its result was too large'
+}
+
 @test "a topic keeps its shared ids, and a job that was cancelled in its last attempt" {
         dir=$(drmqd_dir sharing)
         mkdir "$dir"

@@ -152,3 +152,28 @@ JSON
         drmqctl dlq redrive g "$topic"
         [ "$(drmq-recv "$topic" --from 75 -e)" = "$(seq 71)" ]
 }
+
+@test "every --error applies, and dlq show lists what dlq delete then deletes" {
+        drmq-send "$topic" --task a 'disk full' 'disk gone' 'memory full' ''
+        drmq-send "$topic" --task b 'DISK is FULL'
+        timeout 60 drmq-recv "$topic" -g g -e --exec 'cat >&2; exit 100'
+        wait_until has_letters 5
+        shown() { drmqctl dlq show g "$topic" --json "$@" | jq .source_offset | xargs; }
+        [ "$(shown --error disk --error full)" = '0 4' ]
+        [ "$(shown --error full --task a --since 1h)" = '0 2' ]
+        [ "$(shown --error 'status 100')" = 3 ]
+        [ "$(shown --until 1h)" = '' ]
+        kind=$(drmqctl dlq errors g "$topic" --error gone --json | jq -r .kind)
+        [ "$(shown --kind "$kind")" = 1 ]
+        run_timeout drmqctl dlq show g "$topic" --task a --task b
+        says 'only the last one applies'
+        for wrong in '--error= --error disk' '--kind x'; do
+                for verb in show 'delete --yes'; do
+                        # shellcheck disable=SC2086
+                        run_timeout drmqctl dlq $verb g "$topic" $wrong
+                        expect 2
+                done
+        done
+        drmqctl dlq delete g "$topic" --error disk --error full --yes
+        [ "$(shown)" = '1 2 3' ]
+}

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # drmq-recv --exec as a job runner that is left alone: input, outcomes, large outputs and cancellation.
-# shellcheck disable=SC2016 # the commands of --exec expand their own variables
+# shellcheck disable=SC2016,SC2154 # the commands of --exec expand their own variables; bats sets $stderr
 
 load ../../lib/drmq
 load ../../lib/workers
@@ -14,6 +14,7 @@ setup() { cd "$BATS_TEST_TMPDIR" || return; }
 teardown() {
         touch go
         stop_workers
+        [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL
 }
 
 work() { run_timeout drmq-recv "$topic" -g g --backoff 1ms:1ms --exec "$@"; }
@@ -168,4 +169,93 @@ verbose='seq 500000; touch printed; until [ -e go ]; do sleep 0.05; done; echo e
         expect 0
         prints $'17\nbilled 17'
         [ "$(zcat 'a b.log.gz')" = text ]
+}
+
+@test "a command that joins an empty argument to other text does not start, and other mistakes get a warning" {
+        mkdir -p uploads/old uploads/keep
+        drmq-send "$topic" old
+        printf '%s\n' "topic = $topic" 'group = g' 'command = rm -rf "uploads/$1"' >conf
+        run_timeout drmq-recv --config conf -e
+        expect 2
+        says 'Add "feed = arg"'
+        work 'rm -rf "uploads/$1"' -e --ordered
+        expect 2
+        says 'Add --feed=arg'
+        run_timeout drmq-recv --config conf -e --feed arg
+        expect 0
+        silent
+        [ "$(ls uploads)" = keep ]
+
+        while IFS='|' read -r message feed command; do
+                work "$command" -e --feed "$feed"
+                expect 0
+                says "$message"
+        done <<'END'
+which is always empty|line|gzip "$1"
+is not replaced|raw|gzip {}
+never uses it. Add|arg|gzip
+instead of \{\}|arg|gzip {}
+END
+}
+
+@test "empty arguments get one warning, and the recipes' expansion fails their jobs" {
+        printf '\n\na\n' | drmq-send "$topic"
+        work 'echo "uploads/${1:?}"' --feed arg --tries 1 -e
+        prints uploads/a
+        [ "$(grep -c 'is empty, and so is' <<<"$stderr")" = 1 ]
+        wait_until has_letters 2
+}
+
+@test "a run with an end fails for as long as a job's command cannot be run" {
+        drmq-send "$topic" a
+        for end in -e -e -e -e -e --idle=1ms; do
+                work ./missing "$end"
+                expect 1
+        done
+        says 'Job 0:0 .* is left, because its command cannot be run'
+        work ./missing -e -g pausing --pause-if-broken 1ms
+        expect 1
+        drmqctl jobs run g "$topic" 0
+        work false -e --backoff 1h
+        expect 0
+}
+
+@test "a command whose output is too large for a result runs once, and asking for the result fails" {
+        drmq-send "$topic" --id large --keep-result 1h 1048577
+        drmq-send "$topic" --id fits --keep-result 1h 1048576
+        timeout 60 drmq-recv "$topic" -g g -e --check --feed arg --exec 'echo >>runs; head -c "$1" /dev/zero' >out 2>err
+        grep 'is done, but its result was too large' err
+        [ "$(wc -l <runs) $(wc -c <out)" = '2 2097153' ]
+        drmqctl jobs wait "$topic"
+        [ "$(drmqctl jobs wait "$topic" fits | wc -c)" = 1048576 ]
+        run_timeout drmqctl jobs wait "$topic" large --json
+        expect 1
+        says 'too large'
+        jq -e '.state == "done" and .result == null and (.error | test("too large"))' <<<"$output"
+        drmqctl jobs show "$topic" large --json | jq -e '.state == "done" and (.has_result | not)'
+}
+
+@test "a result that is rejected for good makes a dead letter without another run" {
+        topic=$(printf %0240d 0) # too long for the name of its results
+        drmq-send "$topic" --keep-result 1h a
+        work 'echo >>runs' -e
+        says 'succeeded, but its result cannot be stored.*becomes a dead letter'
+        [ "$(wc -l <runs)" = 1 ]
+}
+
+@test "a worker keeps a result through an outage that is longer than its timeout" {
+        start_drmqd_as "$topic"
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
+        drmq-send "$topic" --id job --keep-result 1h a
+        start_worker "$topic" --tries 1 --timeout 1s --exec 'echo >>runs; until [ -e go ]; do sleep 0.05; done; cat'
+        wait_until has_lines runs 1
+        stop_drmqd "$topic"
+        touch go
+        wait_until grep 'Waiting to store the result' err
+        let_time_pass 2 'longer than the timeout'
+        start_drmqd_as "$topic"
+        run_timeout drmqctl jobs wait "$topic" job
+        expect 0
+        prints a
+        [ "$(wc -l <runs)" = 1 ]
 }

@@ -126,6 +126,8 @@ start_wait() {
         drmq-send "$topic" --id expired --ttl 1ms b
         drmqctl jobs cancel "$topic" cancelled
         waits 0
+        says '1 job has been cancelled'
+        says '1 job has expired'
         for job in cancelled expired unknown; do
                 waits 1 "$job"
                 says "Job $job is $job"
@@ -138,6 +140,64 @@ start_wait() {
         drmqctl topics delete "$topic" --yes
         worker_exits 1
         waits 1
+}
+
+@test "a wait for a topic fails if retention deletes its jobs, with a group or without, and after a replacement" {
+        for options in '--group g' '--cleanup acked --group g' '--cleanup delete'; do
+                topic+=x
+                # shellcheck disable=SC2086
+                drmqctl topics create "$topic" --partitions 2 $options
+                drmq-send "$topic" --partition 0 a b
+                drmq-send "$topic" --partition 1 --id c --replace c
+                rm -f err
+                start_wait
+                drmq-send "$topic" --id c --replace d
+                drmq-send "$topic" --partition 0 later
+                drmqctl topics alter "$topic" --retention 1s
+                worker_exits 1
+                grep '3 jobs have been deleted unfinished by retention' err
+                run ! grep cancelled err
+        done
+}
+
+@test "purged, expired and cancelled jobs end a wait for a queue, which counts them" {
+        drmqctl topics create "$topic" --partitions 1 --cleanup acked --group g
+        drmq-send "$topic" purged purged purged true
+        drmq-send "$topic" --delay 1h cancelled cancelled
+        drmq-send "$topic" --delay 1h --id late --replace replaced
+        drmq-send "$topic" --ttl 1ms expired
+        start_wait
+        drmqctl topics purge "$topic" --before 3 --yes
+        drmqctl jobs cancel "$topic" 4 5
+        drmq-send "$topic" --id late --replace true
+        wait_until grep -q ' 6 finished' err
+        work
+        worker_exits 0
+        [ "$(grep -aoE '[0-9]+ jobs? ha[a-z ]+' err | xargs)" = '3 jobs have been purged 1 job has expired 2 jobs have been cancelled or skipped' ]
+}
+
+@test "a replaced job that a queue without a group deletes is not lost" {
+        drmqctl topics create "$topic" --partitions 1 --cleanup acked --retention 1h
+        drmq-send "$topic" --id a --replace false
+        start_wait
+        drmq-send "$topic" --id a --replace true
+        is_deleted() { drmqctl topics describe "$topic" --json | jq -e '.partitions[0].first_offset == 1'; }
+        wait_until is_deleted
+        work
+        worker_exits 0
+}
+
+@test "a wait is silent if a queue deletes jobs that were done, by a new group or by offset" {
+        for mode in --tries=1 --ordered; do
+                topic+=x
+                drmqctl topics create "$topic" --partitions 1 --cleanup acked
+                seq 50 | drmq-send "$topic"
+                rm -f err
+                start_wait
+                drmq-recv "$topic" -g g -e "$mode" >/dev/null
+                worker_exits 0
+                run ! grep -E 'jobs? ha' err
+        done
 }
 
 @test "a job that succeeds after its cancellation is done" {
@@ -235,6 +295,18 @@ start_wait() {
                 checks 3 $wrong
                 [[ ${#lines[@]} == 1 && $output == 'DRMQ UNKNOWN - '* && $output != *'|'* ]]
         done
+}
+
+@test "groups check counts dead letters for a user whose group reads them too" {
+        own_daemon
+        drmq-send "$topic" 'exit 100'
+        work
+        waits 1
+        drmq-recv "dlq.g.$topic" -g g -e
+        add_user ann
+        drmqctl acl allow ann read --topic "$topic" --group g
+        checks 2 g --dead 0 -b "$TCP" --user ann --password-file "$(password_file ann)"
+        [[ $output == *'dead 1 '* ]]
 }
 
 @test "status gives a notice for due jobs without a worker, on any topic, and for a queue without a group" {

@@ -60,13 +60,41 @@ gives() { [ "$(set -o pipefail && received "${@:2}")" = "$1" ]; }
         diff before stored
 }
 
-@test "an open transaction ends the run with a warning" {
+@test "an open transaction is waited for up to the timeout, unless a commit lets the next run resume" {
         drmq-send "$topic" 1
         open_transaction "$topic"
-        run_timeout drmq-recv "$topic" --until +1h -e
+        drmq-send "$topic" 4
+        let_time_pass 0.01 'the time must be later than the last append time'
+        end=$(date +@%s.%3N)
+        run_timeout drmq-recv "$topic" --until +1h -e --single -g g
         expect 0
         prints 1
         says 'an open transaction holds back'
+        for more in '' -e --idle=1ms; do
+                run_timeout drmq-recv "$topic" --until "$end" --timeout 1s $more
+                expect 4
+                prints 1
+                says 'transaction did not end'
+        done
+
+        timeout 60 drmq-recv "$topic" --until "$end" -e >out 2>err 3>&- 5>&- &
+        reader=$!
+        wait_until grep 'Waiting for an open transaction' err
+        drmq-send "$topic" late
+        end_transaction
+        wait "$reader"
+        [ "$(xargs <out)" = '1 one two 4' ]
+}
+
+@test "the wait for a transaction ends when that is aborted" {
+        drmq-send "$topic" 1
+        open_transaction "$topic"
+        timeout 60 drmq-recv "$topic" --until +1h -e >out 2>err 3>&- 5>&- &
+        reader=$!
+        wait_until grep 'Waiting for an open transaction' err
+        end_transaction TERM
+        wait "$reader"
+        [ "$(<out)" = 1 ]
 }
 
 @test "what cannot stop at a time is rejected" {

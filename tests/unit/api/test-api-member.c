@@ -9,6 +9,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "api/api.h"
+#include "api/jobs/results.h"
 #include "base/text/parse.h"
 #include "base/time.h"
 #include "tests/lib/server-fixture.h"
@@ -174,6 +176,44 @@ TEST(many_members_share) {
                 ASSERT_GT(n_each[i], 100);
                 drmq_member_free(members[i]);
         }
+        drmq_client_free(c);
+        server_end(&s, SIGTERM);
+}
+
+static int pass_on(int r, _unused_ const ProtobufCMessage *answer, _unused_ void *userdata) {
+        return r;
+}
+
+TEST(a_result_that_was_too_large_is_an_error_for_old_and_new_clients) {
+        const struct job_result result = { .value = "", .keep_ms = 60000, .is_too_large = true };
+        Drmq__Proto__ResultGetRequest old = DRMQ__PROTO__RESULT_GET_REQUEST__INIT;
+        const struct drmq_topic_info *t;
+        struct drmq_lease lease;
+        struct server s = { 0 };
+        const void *value;
+        drmq_client *c;
+        drmq_member *m;
+        size_t size;
+
+        server_start(&s);
+        c = client_of(&s);
+        send_numbers(c, "a", 0, 1);
+        m = member_of(c, "g", "a");
+        ASSERT_EQ(drmq_member_poll(m, 1, WAIT_USEC), 1);
+        drmq_member_lease(m, 0, &lease);
+        ASSERT_OK(member_complete(m, &lease, &result));
+        ASSERT_ERROR(drmq_result_wait(c, "a", 0, 0, WAIT_USEC, &value, &size), EMSGSIZE);
+
+        ASSERT_OK(drmq_topic_describe(c, "a", &t));
+        old.partition_id = t->partitions[0].id;
+        for (old.n_jobs = 0; old.n_jobs < 2; old.n_jobs++) {
+                ASSERT_ERROR(
+                        client_call_to(
+                                c, t->partitions[0].shard, FRAME_RESULT_GET, &old, pass_on, NULL),
+                        EMSGSIZE);
+                ASSERT_TRUE(strstr(drmq_client_error(c), "too large"));
+        }
+        drmq_member_free(m);
         drmq_client_free(c);
         server_end(&s, SIGTERM);
 }

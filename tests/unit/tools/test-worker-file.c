@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* The reader of a worker's file keeps any command as it is written. */
+/* The reader of a worker's file keeps any command as it is written, and the scanner finds how that uses $1. */
 
 #include <stdio.h>
 
 #include "base/random.h"
+#include "drmq-recv/argument-use.h"
 #include "drmq-recv/worker-file.h"
 #include "tests/lib/test.h"
 
@@ -64,5 +65,89 @@ TEST(running_out_of_memory_is_reported) {
                         continue;
                 ASSERT_OK(r);
                 ASSERT_STREQ(f.topics[1], "b");
+        }
+}
+
+/* Returns J if $1 is joined, W if it is a word, U if it is used in another way, B for a {}, and otherwise N. */
+static int kind_of(const char *command) {
+        const struct argument_use u = argument_use_of(command);
+
+        return u.is_joined ? 'J' : u.is_word ? 'W' : u.may_use ? 'U' : u.has_braces ? 'B' : 'N';
+}
+
+TEST(the_use_of_the_argument_is_found) {
+        static const struct {
+                char kind;
+                const char *command;
+        } cases[] = {
+                { 'J', "rm -rf \"uploads/$1\"" },
+                { 'J', "rm -rf uploads/${1}" },
+                { 'J', "rm -rf \"uploads/${1:?}\"" },
+                { 'J', "rm -rf \"$1\"/*" },
+                { 'J', "rm -rf \"$dir/$@\"" },
+                { 'J', "set -euo pipefail; flac -o \"${1%.wav}.flac\"" },
+                { 'J', "cp -- \"in/$1\" ." },
+                { 'J', "find . -name \"x$1\"" },
+                { 'J', "echo eval set; x=\"$(cat \"in/$1\")\"" },
+                { 'J', "echo `cat in/$1`" },
+                { 'J', "tool --file=$1" },
+                { 'J', "echo \"it's $1\"" },
+                { 'J', "case $x in a) rm \"u/$1\";; esac" },
+                { 'J', "cat <<E | tee \"u/$1\"\nit's\nE\ntrue" },
+                { 'W', "gzip -- \"$1\"" },
+                { 'W', "gzip \"\"$1 >\"$1\"" },
+                { 'W', "file=$1; test -n \"$file\"" },
+                { 'W', "exec tool \"$@\"" },
+                { 'W', "echo \"$(basename \"$1\")\"" },
+                { 'W', "cat <<-E\n\tu/$1\n\tE" },
+                { 'U', "rm \"u/${1:-none}\" \"u/${1-x}\" ${1:+\"-f$1\"} \"u/${x:-$1}\"" },
+                { 'U', "f() { rm \"u/$1\"; }; f \"$(cat)\"" },
+                { 'U', "function f { rm \"u/$1\"; }" },
+                { 'U', "set -- $(cat); rm \"u/$1\"" },
+                { 'U', "set -e $(cat); rm \"u/$1\"" },
+                { 'U', "read x && set \"$x\" && rm \"u/$1\"" },
+                { 'U', "if x=1 eval \"$(cat)\"; then rm \"u/$1\"; fi" },
+                { 'U', ". ./args; rm \"u/$1\"" },
+                { 'U', "for f; do gzip \"$f\"; done" },
+                { 'U', "echo \"$(case x in x) echo 'u/$1';; esac)\"" },
+                { 'U', "echo \"u/$1" },
+                { 'N', "awk '{ print \"u/\" $1 }'" },
+                { 'N', "xargs sh -c 'rm \"u/$1\"' sh" },
+                { 'N', "echo \"u/\\$1\" $$1 # u/$1" },
+                { 'N', "cat <<'E'\nu/$1\nE" },
+                { 'N', "for f in a b; do gzip $f; done" },
+                { 'N', "find . -exec gzip {} +" },
+                { 'N', "echo {}" },
+                { 'B', "gzip {}" },
+                { 'B', "cp {} {}.old" },
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
+                char got[128], wanted[128];
+
+                (void) snprintf(
+                        got, sizeof(got), "%c %s", kind_of(cases[i].command), cases[i].command);
+                (void) snprintf(wanted, sizeof(wanted), "%c %s", cases[i].kind, cases[i].command);
+                ASSERT_STREQ(got, wanted);
+        }
+}
+
+TEST(random_text_in_single_quotes_changes_nothing) {
+        static const char bytes[] = "a1$$@ \n\"`\\#;={}():-<<|";
+        struct random rng;
+
+        random_init(&rng, 1);
+        for (unsigned run = 0; run < 20000; run++) {
+                char text[32] = "", command[64];
+                struct argument_use use;
+
+                for (size_t n = random_between(&rng, 0, sizeof(text) - 1); n-- > 0;)
+                        text[n] = bytes[random_between(&rng, 0, sizeof(bytes) - 2)];
+                use = argument_use_of(text);
+                ASSERT_TRUE(use.may_use || !(use.is_joined || use.is_word));
+                (void) snprintf(command, sizeof(command), "rm '%s'", text);
+                ASSERT_EQ(kind_of(command), 'N');
+                (void) snprintf(command, sizeof(command), "rm '%s' u/$1", text);
+                ASSERT_EQ(kind_of(command), 'J');
         }
 }

@@ -7,6 +7,7 @@
 #include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/groups/jobs/job-ids-internal.h"
+#include "state/groups/jobs/replacements.h"
 
 /* A request examines this many runs of offsets and this many records, so that it does not hold up the event loop. */
 #define STEPS_MAX 2048u
@@ -32,11 +33,9 @@ job_count_unclaimed(const struct shard *s, const struct partition *p, uint64_t e
         return MIN(n, shard_offset_lag(s, p, p->first_offset));
 }
 
-/* The result also holds for the offsets up to *@ret_last. */
-static bool
-is_unfinished(const struct shard *s, struct group *g, uint64_t offset, uint64_t *ret_last) {
+/* @state: from job_why(). */
+static bool is_unfinished(const char *state) {
         static const char *const ends[] = { "done", "gone", "expired", "cancelled", "moved" };
-        const char *state = job_why(g, offset, shard_expiry_ms(s), ret_last);
 
         for (size_t i = 0; i < ELEMENTSOF(ends); i++)
                 if (streq(state, ends[i]))
@@ -45,16 +44,18 @@ is_unfinished(const struct shard *s, struct group *g, uint64_t offset, uint64_t 
 }
 
 /* Offsets that are not examined count as unfinished, so the result is never too low. */
-static uint64_t count_unfinished(const struct shard *s, struct group *g, uint64_t end) {
+static uint64_t
+count_unfinished(const struct shard *s, struct group *g, uint64_t end, uint64_t *n_expired) {
         const struct job_counts all = shard_job_counts(s, g);
         uint64_t n = 0, at = g->first_offset, last;
 
         end = MIN(end, g->partition->next_offset);
         for (unsigned i = 0; at < end && i < STEPS_MAX; i++, at = last + 1) {
-                const bool counts = is_unfinished(s, g, at, &last);
+                const char *state = job_why(g, at, shard_expiry_ms(s), &last);
 
                 last = MAX(at, MIN(last, end - 1));
-                n += counts ? last + 1 - at : 0;
+                n += is_unfinished(state) ? last + 1 - at : 0;
+                *n_expired += streq(state, "expired") ? last + 1 - at : 0;
         }
         if (at < end)
                 n += end - at - offsets_count(&g->done, at, end - 1);
@@ -86,16 +87,64 @@ static void find_successors(const struct shard *s,
                         continue;
                 count->successor[count->n_successor++] = offset;
                 count->n_unfinished_successors +=
-                        g ? is_unfinished(s, g, offset, &last)
+                        g ? is_unfinished(job_why(g, offset, shard_expiry_ms(s), &last))
                           : partition_live_run(p, offset, shard_expiry_ms(s), &last) == offset &&
                                         !job_was_cancelled(&gs->jobs, p->id, offset);
         }
+}
+
+/* Without a lease group, jobs are not lost if a consumer has committed them, or if a queue deletes a replaced one. */
+static uint64_t find_read_offset(const struct state *state, const struct partition *p) {
+        const uint64_t *policy = p->policy.policy.values;
+        const bool has_retention = policy[POLICY_RETENTION_BYTES] > 0 ||
+                                   (policy[POLICY_RETENTION_MS] > 0 &&
+                                    policy[POLICY_RETENTION_MS] != RETENTION_FOREVER);
+        uint64_t offset = 0;
+
+        if (policy[POLICY_CLEANUP] == CLEANUP_ACKED && !has_retention &&
+            partition_has_replacements(&state->groups.ids, p->id))
+                return UINT64_MAX;
+        for (struct map_node *n = state_position_from(state, p->id, "");
+             n && CONTAINER_OF(n, struct position, by_key)->partition_id == p->id;
+             n = map_next(n))
+                offset = MAX(offset, CONTAINER_OF(n, struct position, by_key)->offset);
+        return offset;
+}
+
+/* @g is NULL if the group has not begun. Otherwise t->n_expired_ahead is already set. */
+static void fill_totals(const struct shard *s,
+                        const struct partition *p,
+                        const struct group *g,
+                        uint64_t end,
+                        Drmq__Proto__JobTotals *t) {
+        struct offsets *cancelled = jobs_cancelled(&s->state->groups.jobs, p->id);
+        const uint64_t ahead = g ? g->first_offset : p->first_offset;
+
+        end = MIN(end, p->next_offset);
+        if (g) {
+                t->group_id = g->id;
+                t->n_ended = g->n_acked + g->n_dead;
+                t->n_lost = g->n_lost;
+        } else {
+                t->read_offset = find_read_offset(s->state, p);
+                t->n_expired_ahead = partition_count_live(p, NULL, ahead, end, /* now_ms= */ 0) -
+                                     partition_count_live(p, NULL, ahead, end, shard_expiry_ms(s));
+        }
+        t->n_expired = t->n_expired_ahead + (g ? g->n_expired : 0);
+        if (cancelled && p->first_offset < end)
+                t->n_cancelled = offsets_count(cancelled, p->first_offset, end - 1);
+        if (cancelled && ahead < end)
+                t->n_cancelled_ahead = offsets_count(cancelled, ahead, end - 1);
+        t->first_offset = p->first_offset;
+        t->purge_offset = p->policy.purge_offset;
+        t->has_gaps = p->transactions.is_used || partition_is_compacted(p);
 }
 
 void job_count_respond(struct request *r, struct shard *s, const Drmq__Proto__JobFindRequest *q) {
         Drmq__Proto__JobFindResponse response = DRMQ__PROTO__JOB_FIND_RESPONSE__INIT;
         Drmq__Proto__FoundJob row = DRMQ__PROTO__FOUND_JOB__INIT, *rows = &row;
         Drmq__Proto__JobCount count = DRMQ__PROTO__JOB_COUNT__INIT;
+        Drmq__Proto__JobTotals totals = DRMQ__PROTO__JOB_TOTALS__INIT;
         const uint64_t id = q->partition_id[0];
         const struct partition *p = state_partition(s->state, id);
         struct group *g = q->group[0] ? groups_find(&s->state->groups, id, q->group)
@@ -117,12 +166,15 @@ void job_count_respond(struct request *r, struct shard *s, const Drmq__Proto__Jo
                 return;
         }
         if (g) {
-                count.n_unfinished = count_unfinished(s, g, q->count_end);
+                count.n_unfinished = count_unfinished(s, g, q->count_end, &totals.n_expired_ahead);
                 count.n_dead = g->n_dead;
                 count.is_paused = g->pause != GROUP_RUNS;
                 count.has_workers = job_group_is_present(s, g);
         } else if (p)
                 count.n_unfinished = job_count_unclaimed(s, p, q->count_end, /* only_due= */ false);
+        if (p)
+                fill_totals(s, p, g, q->count_end, &totals);
+        count.totals = &totals;
         count.successor = successors;
         if (q->with_successors && p && p->next_offset > q->count_end)
                 find_successors(s, p, g, q, &count);

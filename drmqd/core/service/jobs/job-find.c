@@ -263,7 +263,7 @@ find_id(struct request *r, const struct shard *s, const Drmq__Proto__JobFindRequ
 }
 
 static int visit(struct job_call *call, struct job_item *item, const struct record *record) {
-        const struct run_text task = record_task(record);
+        const struct run_text task = record_run_name(record).task;
 
         job_terms_parse(record, &item->terms);
         item->row.time_ms = record->timestamp_ms;

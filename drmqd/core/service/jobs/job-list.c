@@ -43,7 +43,7 @@ static ProtobufCBinaryData keep(uint8_t **at, const uint8_t *p, size_t n, size_t
 
 static int visit(struct job_call *call, struct job_item *item, const struct record *record) {
         Drmq__Proto__Job *row = &item->row;
-        const struct run_text task = record_task(record);
+        const struct run_text task = record_run_name(record).task;
         struct letter_contents letter = {};
         struct buf *b;
         uint8_t *at;

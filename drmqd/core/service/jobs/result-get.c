@@ -66,8 +66,17 @@ static uint64_t job_number(uint32_t partition, uint64_t offset) {
 static void
 respond(struct job_call *call, Drmq__Proto__ResultState state, const struct job_item *item) {
         Drmq__Proto__ResultGetResponse answer = DRMQ__PROTO__RESULT_GET_RESPONSE__INIT;
+        const Drmq__Proto__ResultGetRequest *q = call->message;
         const struct search *x = call->extra;
 
+        answer.is_too_large = item && item->is_too_large;
+        if (answer.is_too_large && !q->knows_too_large) {
+                request_fail(call->request,
+                             DRMQ_ERROR_TOO_LARGE,
+                             "The job is done, but " RESULT_TOO_LARGE_TEXT);
+                job_call_free(call);
+                return;
+        }
         answer.state = state;
         if (state == STATE(GONE) && x->is_expired)
                 answer.status = (char *) RESULT_STATUS_EXPIRED;
@@ -111,7 +120,8 @@ static void respond_many(struct job_call *call) {
         size_t n = 0, n_body = 0;
 
         for (const struct job_item *item = call->items; item < call->items + call->n_read; item++) {
-                if (!is_in_range(call, job_of(call, item)) || has_expired(call, item))
+                if (!is_in_range(call, job_of(call, item)) || has_expired(call, item) ||
+                    item->is_too_large)
                         continue;
                 table[n++] = le64_of(item->origin);
                 table[n++] = le64_of(item->bytes.size);
@@ -164,22 +174,28 @@ respond_count(struct request *r, struct shard *s, const Drmq__Proto__ResultGetRe
 
 /* ---- Reading ---- */
 
-/* Leaves the partition id 0 if the record is not a result. */
-static void result_parse(const struct record *record, struct letter_contents *ret) {
+/* Leaves the partition id 0 if the record is not a result. Returns whether it stands for one that was too large. */
+static bool result_parse(const struct record *record, struct letter_contents *ret) {
         const uint8_t *colon = record->key ? memchr(record->key, ':', record->key_size) : NULL;
         const size_t n = colon ? (size_t) (colon - record->key) : 0;
         struct header_iterator it;
         struct record_header h;
         uint64_t partition;
+        bool is_too_large;
 
         *ret = (struct letter_contents){ .text = record->value, .n_text = record->value_size };
         header_iterator_init(&it, record);
+        if (!header_iterator_next(&it, &h))
+                return false;
+        is_too_large = h.key_size == strlen(RESULT_HEADER_TOO_LARGE) &&
+                       memcmp(h.key, RESULT_HEADER_TOO_LARGE, h.key_size) == 0;
         if (colon && result_parse_number(record->key, n, &partition) &&
             partition < PARTITIONS_PER_TOPIC_MAX &&
             result_parse_number(colon + 1, record->key_size - n - 1, &ret->offset) &&
-            header_iterator_next(&it, &h) &&
+            (!is_too_large || header_iterator_next(&it, &h)) &&
             result_parse_number(h.value, h.value_size, &ret->partition_id))
                 ret->partition = (uint32_t) partition;
+        return is_too_large;
 }
 
 /* An error needs a right on its group. But if a job has asked for a result, its senders get the error in place of one. */
@@ -201,7 +217,7 @@ static int visit(struct job_call *call, struct job_item *item, const struct reco
                 letter_parse(record, 0, &c);
                 job_terms_parse(record, &item->terms); /* the job itself may be deleted */
         } else
-                result_parse(record, &c);
+                item->is_too_large = result_parse(record, &c);
         if (c.n_text > RESULT_BYTES_MAX)
                 return 0;
         item->partition = c.partition;
@@ -277,7 +293,7 @@ static void on_read(struct job_call *call) {
                     !has_expired(call, item))
                         found = item;
         }
-        if (found && x->n_wanted > 0 && place->group == 0) {
+        if (found && !found->is_too_large && x->n_wanted > 0 && place->group == 0) {
                 respond_many(call);
                 return;
         }

@@ -330,11 +330,14 @@ int result_add(struct shard *s,
         const int n_key =
                 snprintf(key, sizeof(key), "%" PRIu32 ":%" PRIu64, m->partition, m->offset);
         const int n_id = snprintf(id, sizeof(id), "%" PRIu64, m->partition_id);
-        const struct record_header header = {
-                .key = (const uint8_t *) RESULT_HEADER_PARTITION_ID,
-                .key_size = strlen(RESULT_HEADER_PARTITION_ID),
-                .value = (const uint8_t *) id,
-                .value_size = (size_t) n_id,
+        const struct record_header headers[] = {
+                { .key = (const uint8_t *) RESULT_HEADER_TOO_LARGE,
+                  .key_size = strlen(RESULT_HEADER_TOO_LARGE),
+                  .value = (const uint8_t *) "" },
+                { .key = (const uint8_t *) RESULT_HEADER_PARTITION_ID,
+                  .key_size = strlen(RESULT_HEADER_PARTITION_ID),
+                  .value = (const uint8_t *) id,
+                  .value_size = (size_t) n_id },
         };
         struct batch_view v;
         struct builder b;
@@ -346,8 +349,8 @@ int result_add(struct shard *s,
                            (size_t) n_key,
                            m->result.value ?: "",
                            m->result.size,
-                           &header,
-                           1,
+                           headers + !m->result.is_too_large,
+                           1 + m->result.is_too_large,
                            time_ms);
         if (r >= 0)
                 r = builder_seal(&b, &SEAL_INIT, ret_batch);
@@ -506,8 +509,19 @@ static void on_barrier(struct group_barrier *barrier, int error) {
         shard_propose(x->shard, p, time_ms, &x->waiter, finish);
 }
 
+static bool are_too_large(const struct result_store *x) {
+        _cleanup_(message_freep) Drmq__Proto__GroupSettleRequest *q = NULL;
+
+        return !x->terms &&
+               message_unpack_request(&drmq__proto__group_settle_request__descriptor,
+                                      x->request->frame.header,
+                                      (void **) &q) >= 0 &&
+               q->is_too_large;
+}
+
 static bool parse(struct result_store *x) {
         const struct frame *f = &x->request->frame;
+        const bool is_too_large = are_too_large(x);
         struct byte_reader b;
 
         if (x->n == 0 || f->table.size != x->n * sizeof(x->rows[0]) || f->body.size == 0 ||
@@ -521,9 +535,11 @@ static bool parse(struct result_store *x) {
 
                 result->keep_ms = MIN(keep_ms, RESULT_KEEP_MS_MAX);
                 result->value = byte_reader_blob(&b, &result->size);
+                result->is_too_large = is_too_large;
                 if (x->terms)
                         x->items[i].step = byte_reader_blob(&b, &x->items[i].step_size);
-                if (b.failed || (keep_ms == 0 && !x->terms) || result->size > RESULT_BYTES_MAX ||
+                if (b.failed || (keep_ms == 0 && !x->terms) ||
+                    result->size > (is_too_large ? 0 : RESULT_BYTES_MAX) ||
                     !settle_row_is_valid(row) || row->kind != SETTLE_ACK ||
                     le64_get(row->first_offset) != le64_get(row->last_offset))
                         return false;

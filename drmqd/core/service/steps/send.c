@@ -168,6 +168,7 @@ void send_lookup(struct attempt *x,
         q.partition_id = tp->id;
         q.offset = exists ? job.offset : OFFSET_MAX;
         q.group = (char *) group;
+        q.knows_too_large = true;
         c.partition = job.partition;
         call(&c,
              broker_shard_of(x->runner->broker, tp),
