@@ -228,9 +228,10 @@ work_with_free() {
         # Jobs that take some time are acknowledged in small groups, which take the most space.
         start_worker "import time; time.sleep(0.001)
     if int(job.id.split(':')[-1]) % 50 == 0: raise drmq.PermanentFailure()"
+        # At the floor, the worker repeats its request for a minute before it reports anything.
         has_stopped() {
                 lowest=$({ df -k --output=avail "$cluster"/*/disk | tail -n +2 && echo "$lowest"; } | sort -n | sed -n 1p)
-                grep -q 'disk is.* full' worker.log || has_messages jobs 0
+                has_messages jobs 0 || [ -n "$(find runs -not -newermt '5 seconds ago')" ]
         }
         wait_within 120 has_stopped
         echo "at least $lowest KiB were free"
