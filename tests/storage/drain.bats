@@ -231,21 +231,23 @@ work_with_free() {
         # At the floor, the worker repeats its request for a minute before it reports anything.
         has_stopped() {
                 lowest=$({ df -k --output=avail "$cluster"/*/disk | tail -n +2 && echo "$lowest"; } | sort -n | sed -n 1p)
-                has_messages jobs 0 || [ -n "$(find runs -not -newermt '5 seconds ago')" ]
+                has_messages jobs 0 || [ -n "$(find . -name runs -not -newermt '5 seconds ago')" ]
         }
         wait_within 120 has_stopped
         echo "at least $lowest KiB were free"
         ((lowest > 1500)) # half of the floor, because the cleaner may use it
         never_ran_out
         drmqctl topics purge jobs --yes
-        drmq-send other --timeout 60s 'there is room again'
+        # The other program has taken so much that even an empty queue may leave little more than the reserve.
+        has_freed() { (($(df -k --output=avail "$cluster"/*/disk | tail -n +2 | sort -n | tail -n 1) > 12000)); }
+        wait_until has_freed
 }
 
 @test "whatever is free at their start, workers leave room for a purge" {
         for kib in 5400 3500; do
                 work_with_free 1 "$kib"
                 teardown
-                rm -r "${cluster:?}"/*
+                rm -r "${cluster:?}"/* runs
         done
 }
 
