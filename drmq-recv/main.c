@@ -1038,6 +1038,11 @@ static int subscribe(drmq_consumer *k) {
                         k, arg_topics[i], arg_partitions, arg_n_partitions, from, arg_from_value);
                 if (r < 0)
                         return connect_error(client, r, "Cannot receive from %s", arg_topics[i]);
+                r = arg_config.until && arg_until.awaits_transactions && from == DRMQ_FROM_TIME
+                            ? until_seek_start(&arg_until, arg_topics[i], arg_from_value)
+                            : 0;
+                if (r < 0)
+                        return r;
                 if (from == DRMQ_FROM_LAST)
                         last_seek(client,
                                   k,

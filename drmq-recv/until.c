@@ -121,6 +121,33 @@ int until_add_topic(struct until *u, const char *name, bool is_final) {
                 u, u->topics + u->n_topics++, is_final || until_has_passed(u->time_ms));
 }
 
+int until_seek_start(struct until *u, const char *name, int64_t from_ms) {
+        struct drmq_offset_info *starts = NULL;
+        struct drmq_topic_info *info;
+        int r;
+
+        client_forget(u->client);
+        r = client_find_topic(u->client, name, &info);
+        if (r >= 0)
+                r = client_topic_offsets(u->client,
+                                         info,
+                                         DRMQ_FROM_TIME,
+                                         from_ms,
+                                         /* is_uncommitted= */ true,
+                                         &starts);
+        for (uint32_t i = 0; r >= 0 && i < info->n_partitions; i++) {
+                uint64_t position;
+
+                if (drmq_consumer_position(u->consumer, name, i, &position) >= 0 &&
+                    position < starts[i].offset)
+                        r = drmq_consumer_seek(u->consumer, name, i, starts[i].offset);
+        }
+        if (r == -ECANCELED && interrupt_count() > 0)
+                return r;
+        return r < 0 ? connect_error(u->client, r, "Cannot find the time of --from in %s", name)
+                     : 0;
+}
+
 void until_done(struct until *u) {
         for (size_t i = 0; i < u->n_topics; i++)
                 mem_free(u->topics[i].bounds);

@@ -86,6 +86,22 @@ gives() { [ "$(set -o pipefail && received "${@:2}")" = "$1" ]; }
         [ "$(xargs <out)" = '1 one two 4' ]
 }
 
+@test "a period that begins during an open transaction has none of the earlier messages" {
+        drmq-send "$topic" 1
+        open_transaction "$topic"
+        drmq-send "$topic" 4
+        let_time_pass 0.01 'the time must be later than the last append time'
+        start=$(date +@%s.%3N)
+        drmq-send "$topic" 5
+        timeout 60 drmq-recv "$topic" --from "$start" --until +1h -e >out 2>err 3>&- 5>&- &
+        reader=$!
+        wait_until grep 'Waiting for an open transaction' err
+        let_time_pass 0.3 'the reader subscribes after that message'
+        end_transaction
+        wait "$reader"
+        [ "$(<out)" = 5 ]
+}
+
 @test "the wait for a transaction ends when that is aborted" {
         drmq-send "$topic" 1
         open_transaction "$topic"
