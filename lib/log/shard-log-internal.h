@@ -248,11 +248,12 @@ struct shard_log {
         bool is_short_of_space; /* all do; is_below_reserve too */
         uint64_t wanted_bytes;  /* the largest entry that got it since there was space */
         uint64_t free_bytes;
-        uint64_t admitted_bytes; /* of messages, before zero_admit() checks the free space again */
-        uint64_t total_bytes;    /* 0: never looked */
-        bool has_taken_reserve;  /* for zeroed space, since the disk became full */
-        bool is_paced;           /* shard_log_set_paced() */
-        usec_t pace_usec;        /* the next small write does not start earlier */
+        uint64_t stop_free_bytes; /* free_bytes when the log began to lack ROOM_LEASES */
+        uint64_t admitted_bytes;  /* of messages, before zero_admit() checks the free space again */
+        uint64_t total_bytes;     /* 0: never looked */
+        bool has_taken_reserve;   /* for zeroed space, since the disk became full */
+        bool is_paced;            /* shard_log_set_paced() */
+        usec_t pace_usec;         /* the next small write does not start earlier */
         struct io_timer pace_timer;
         struct io_timer space_timer; /* the next attempt to zero ahead, after -ENOSPC */
         bool space_is_set;

@@ -1050,13 +1050,20 @@ bool shard_log_has_room(const struct shard_log *l, enum room room, uint64_t n) {
 }
 
 /* Workers may fill the space that was zeroed before the disk became full, but not the segments that the cleaner opens
- * below the floor. A follower takes what its leader has logged down to half of the floor, because a purge may follow. */
-static bool
-takes_floor(const struct shard_log *l, const struct entry *e, size_t n, bool is_accepted) {
+ * below the floor. */
+static bool takes_floor(const struct shard_log *l, const struct entry *e, size_t n) {
         return l->is_below_reserve && entry_is_for_workers(e) &&
-               l->free_bytes < (is_accepted ? floor_bytes(l, 0) / 2 : floor_bytes(l, 1)) &&
+               l->free_bytes < floor_bytes(l, 1) &&
                (l->has_taken_reserve ||
-                !has_zeroed_room(l, /* has_messages= */ false, n, is_accepted));
+                !has_zeroed_room(l, /* has_messages= */ false, n, /* is_accepted= */ false));
+}
+
+/* An entry that a follower rejects keeps it from any purge that follows. It therefore takes the entries of workers down to
+ * half of the floor, or of what was free when it asked the leader to stop them. It always fills the step that it zeroed then. */
+static bool follower_takes_floor(const struct shard_log *l, const struct entry *e) {
+        return l->has_taken_reserve && entry_is_for_workers(e) &&
+               l->free_bytes < MIN(floor_bytes(l, 0), l->stop_free_bytes) / 2 &&
+               l->free_bytes + ZERO_STEP_BYTES_MIN / 2 * 3 < l->stop_free_bytes;
 }
 
 /* If senders could fill the space that was zeroed for workers or the cleaner, they would use up the reserve step by step.
@@ -1105,8 +1112,8 @@ static int append(struct shard_log *l, const struct entry *e, enum room room, bo
         }
         if (entry_has_messages(e) && !has_zeroed_room(l, /* has_messages= */ true, n, is_accepted))
                 zero_admit(l, n);
-        if (takes_floor(l, e, n, is_accepted) ||
-            (!is_accepted && takes_reserved_room(l, e, room, n)) ||
+        if ((is_accepted ? follower_takes_floor(l, e)
+                         : takes_floor(l, e, n) || takes_reserved_room(l, e, room, n)) ||
             (!has_room(l, e, n, is_accepted) && !shard_log_has_room(l, room, n))) {
                 l->wanted_bytes = MAX(l->wanted_bytes, (uint64_t) n);
                 return -ENOSPC;

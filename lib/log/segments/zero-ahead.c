@@ -200,6 +200,8 @@ static void on_zero_done(struct io_job *job, int r) {
         }
 
         if (z->total_bytes > 0) {
+                if (shard_log_has_room(l, ROOM_LEASES, 0))
+                        l->stop_free_bytes = z->free_bytes;
                 l->free_bytes = z->free_bytes;
                 l->total_bytes = z->total_bytes;
         }

@@ -1717,6 +1717,48 @@ TEST(a_full_disk_of_which_a_part_of_the_reserve_is_freed_takes_what_is_not_a_mes
         log_fixture_done(&f);
 }
 
+static int accept_leases(struct log_fixture *f) {
+        static const uint8_t body[16 << 10] = { 1 };
+        const struct entry e = { .kind = ENTRY_GROUP,
+                                 .index = shard_log_last_index(f->log) + 1,
+                                 .term = 1,
+                                 .append_time_ms = shard_log_last_time_ms(f->log),
+                                 .body = body,
+                                 .body_bytes = sizeof(body) };
+        const int r = shard_log_append_accepted(f->log, &e);
+
+        shard_log_flush(f->log);
+        sim_disk_advance(f->disk, 100 * USEC_PER_MSEC);
+        sim_disk_run_jobs(f->disk);
+        return r;
+}
+
+/* The leader logs more entries until it hears of the shortage, and a purge would be stuck behind them. */
+TEST(a_follower_asks_to_stop_the_workers_well_before_it_rejects_their_entries) {
+        const uint64_t capacity = 256 * MIB;
+
+        for (uint64_t left = 3 * MIB; left <= 15 * MIB; left += 12 * MIB) {
+                struct log_fixture f;
+                unsigned n_late = 0;
+                struct io_file *file;
+
+                log_fixture_init(&f, 1);
+                f.config.reserve_bytes = 32 * MIB;
+                sim_disk_set_capacity(f.disk, capacity);
+                ASSERT_OK(log_fixture_open(&f));
+                ASSERT_OK(accept_leases(&f));
+                ASSERT_OK(io_open(f.io, "other", IO_OPEN_WRITE | IO_OPEN_CREATE, &file));
+                ASSERT_OK(io_allocate(file, 0, capacity - sim_disk_used_bytes(f.disk) - left));
+                io_file_unref(file);
+
+                while (accept_leases(&f) >= 0)
+                        n_late += !shard_log_has_room(f.log, ROOM_LEASES, 0);
+                ASSERT_GE(n_late, 32);
+                ASSERT_GE(capacity - sim_disk_used_bytes(f.disk), MIN(left / 4, 2 * MIB));
+                log_fixture_done(&f);
+        }
+}
+
 /* Who asked first would wait until messages have room again. */
 TEST(a_roll_that_may_take_from_the_reserve_does_not_wait_for_one_that_may_not) {
         struct log_fixture f;
