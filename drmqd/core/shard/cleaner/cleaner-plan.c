@@ -72,13 +72,16 @@ sparse_due_usec(const struct pack *p, const struct clean_situation *x, bool is_w
                                 MIN(span_ms, WAIT_USEC_MAX / USEC_PER_MSEC) * USEC_PER_MSEC);
 }
 
+usec_t deleted_wait_usec(usec_t within_usec, bool frees_little) {
+        return MIN(within_usec, USEC_INFINITY / 2 / WEEK_PERIODS) *
+               ((frees_little ? WEEK_PERIODS : DAY_PERIODS) - EARLY_PERIODS);
+}
+
 static usec_t deleted_due_usec(const struct pack *p, const struct clean_situation *x) {
         const uint64_t live_bytes = pack_live_bytes(p),
                        dead_bytes = pack_disk_bytes(&p->info) - live_bytes;
-        const unsigned n_periods =
-                (live_bytes > COPY_RATIO_MAX * dead_bytes ? WEEK_PERIODS : DAY_PERIODS) -
-                EARLY_PERIODS;
-        const usec_t wait_usec = MIN(x->within_usec, USEC_INFINITY / 2 / WEEK_PERIODS) * n_periods;
+        const usec_t wait_usec =
+                deleted_wait_usec(x->within_usec, live_bytes > COPY_RATIO_MAX * dead_bytes);
         const uint64_t waited_ms = (uint64_t) MAX(x->now_ms - p->notes.dead_ms, INT64_C(0));
 
         if (!p->info.slot.is_set || p->notes.dead_ms == 0 || x->is_short)

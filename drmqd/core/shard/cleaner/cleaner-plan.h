@@ -55,4 +55,6 @@ bool pack_is_padded(const struct pack *p);
 uint64_t pack_live_bytes(const struct pack *p);
 /* Whether it is half dead, or padded. */
 bool pack_is_sparse(const struct pack *p);
+/* How long deleted messages stay in a file before the cleaner begins to remove them. */
+usec_t deleted_wait_usec(usec_t within_usec, bool frees_little);
 void clean_plan(const struct store *s, const struct clean_situation *x, struct clean_plan *ret);

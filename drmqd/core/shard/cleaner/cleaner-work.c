@@ -126,6 +126,16 @@ static uint64_t checkpointed_index(const struct cleaner *c) {
         return MAX(s->previous_checkpoint_index, MIN(c->lone_index, s->checkpoint_index));
 }
 
+/* Whether the deleted messages in the Raft log must go now, even if a lagging member still needs their entries. */
+static bool is_log_due(const struct cleaner *c) {
+        const usec_t wait_usec =
+                deleted_wait_usec(c->config.within_usec, /* frees_little= */ false);
+
+        return c->log_dead_ms > 0 && cleaner_grouping(c) &&
+               (c->status.is_cleaning ||
+                shard_now_ms(c->shard) - c->log_dead_ms >= (int64_t) (wait_usec / USEC_PER_MSEC));
+}
+
 /* The last entry that the leader does not keep for a lagging member. */
 static uint64_t unneeded_index(const struct cleaner *c) {
         const struct shard *s = c->shard;
@@ -151,6 +161,8 @@ static uint64_t unneeded_index(const struct cleaner *c) {
                         break;
                 }
         }
+        if (is_log_due(c))
+                index = MAX(index, segment_end(s->log, c->log_dead_index));
         return MAX(MAX(index, s->state->log_start_index),
                    segment_end(s->log, MAX(c->erase_index, c->urgent_index)));
 }
