@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs a statement in the application's transaction. Libraries are recognized by their methods, so none is a dependency.
 import type { EventEmitter } from "node:events";
+import { inspect } from "node:util";
 
 /** A client of the package pg, or a transaction of TypeORM or pg-promise. */
 export interface Connection {
@@ -41,6 +42,15 @@ function wireOf(client?: PgClient): EventEmitter | undefined {
   return wire;
 }
 
+async function isAborted(execute: Session["execute"]): Promise<boolean> {
+  try {
+    await execute("SELECT 1", []);
+    return false;
+  } catch (error) {
+    return /25P02|current transaction is aborted/.test(inspect(error));
+  }
+}
+
 /** Whether the insert that the session has just run was outside a transaction. In one, it would have caused an id to be assigned. */
 export async function hasCommitted({ execute, wire, canAutocommit }: Session): Promise<boolean> {
   if (!canAutocommit) return false;
@@ -48,8 +58,10 @@ export async function hasCommitted({ execute, wire, canAutocommit }: Session): P
   try {
     const result = Object(await execute("SELECT 1 AS committed WHERE pg_current_xact_id_if_assigned() IS NULL", []));
     return result.affectedRows > 0 || [result.rows ?? result].flat(2).some((row) => row?.committed);
-  } catch {
-    return true; // the row is stored, so the send must not fail
+  } catch (error) {
+    // If this has aborted a transaction, its COMMIT would roll back without an error. Otherwise the row is stored, so the send must not fail.
+    if (await isAborted(execute)) throw error;
+    return true;
   }
 }
 

@@ -122,6 +122,29 @@ test("the other libraries reject a transaction that has ended", async () => {
   assert.deepEqual(await counts(), [0, 0]);
 });
 
+test("a send fails if its check aborts the transaction, whose COMMIT would roll back without an error", async (t) => {
+  // After an order, the check calls a function that fails, as it would at a cancellation.
+  await pool.query(`
+    CREATE FUNCTION public.pg_current_xact_id_if_assigned() RETURNS xid8 LANGUAGE plpgsql AS $$ BEGIN RAISE 'interrupted'; END $$;
+    CREATE FUNCTION shadow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN SET LOCAL search_path = public, pg_catalog; RETURN NULL; END $$;
+    CREATE TRIGGER shadow AFTER INSERT ON orders EXECUTE FUNCTION shadow()`);
+  t.after(() => pool.query("DROP FUNCTION public.pg_current_xact_id_if_assigned, shadow CASCADE"));
+  const body: Body = async (connection, order) => {
+    await order();
+    await echo.options({ connection }).send(1);
+  };
+  for (const name of ["Prisma 8", "TypeORM", "pg-promise", "an adapter", "a reserved connection of postgres.js"])
+    await assert.rejects(libraries[name](body), /interrupted/, name);
+  assert.deepEqual([await counts(), warnings], [[0, 0], []]);
+});
+
+test("a send succeeds if an adapter can run only the insert", async () => {
+  const connection: Connection = { query: (text, values) => (text.startsWith("INSERT") ? pool.query(text, values) : Promise.reject(new Error("unexpected"))) };
+  await new App({ outbox: new pg.Pool() }).declare("echo").options({ connection }).send(1);
+  await nextTurn();
+  assert.deepEqual([await counts(), warnings.splice(0).length], [[0, 1], 1]);
+});
+
 type Send = (connection: Connection | Transaction) => Promise<void>;
 // tests/clients/outbox/echo.mts has this case for pg.
 const outside: Record<string, (send: Send) => Promise<void>> = {
