@@ -8,7 +8,7 @@ import { type Class, Codec } from "./codec.js";
 import { type DeadCallback, OnDead } from "./dead.js";
 import { DrmqError, PermanentFailure } from "./errors.js";
 import { Forwarder } from "./forwarder.js";
-import { type AroundJob, ProcessHooks, runAround } from "./hooks.js";
+import { type AroundJob, ProcessHooks, inOwnScope, runAround } from "./hooks.js";
 import { type Job, type Outcome, type Policy, type RetryOptions, type RunningJob, UnknownTask, policyOf } from "./job.js";
 import { type Performer, workHere } from "./local.js";
 import { type FailedJob, type QueueCounts, counts, failed, ping } from "./monitor.js";
@@ -272,9 +272,12 @@ export class App {
 
   async #perform(job: RunningJob): Promise<Outcome> {
     const complaints: string[] = [];
+    const runAfter = async (error: unknown) => {
+      for (const hook of this.#after) await (async () => hook(job, error))().catch((cause: unknown) => complaints.push(inspect(cause)));
+    };
     const outcome = await job.run(() => {
       const call = this.#prepare(job);
-      return traced(job.task, job.queue, job, async () => {
+      const withHooks = async () => {
         let error: unknown;
         try {
           for (const hook of this.#before) await hook(job);
@@ -282,9 +285,11 @@ export class App {
         } catch (thrown) {
           throw (error = thrown);
         } finally {
-          for (const hook of this.#after) await (async () => hook(job, error))().catch((cause: unknown) => complaints.push(inspect(cause)));
+          if (this.#after.length > 0) await inOwnScope(() => runAfter(error));
         }
-      });
+      };
+      // Unless it shares the scope of a hook, a handler can set a store for later jobs.
+      return traced(job.task, job.queue, job, this.#before.length + this.#around.length > 0 ? () => inOwnScope(withHooks) : withHooks);
     }, (value) => this.#codec.encode(value));
     for (const complaint of complaints) outcome.log = `${outcome.log ?? "has succeeded"}\nA hook failed after it: ${complaint}`;
     return outcome;

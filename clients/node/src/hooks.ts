@@ -1,11 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // The hooks around each job, and those for the start and the end of a process.
+import { AsyncResource } from "node:async_hooks";
 import { inspect } from "node:util";
 import type { TaskJob } from "./app.js";
 import { DrmqError } from "./errors.js";
 
 /** It must call `run` once, which runs the later hooks and the handler. */
 export type AroundJob = (job: TaskJob, run: () => Promise<unknown>) => unknown;
+
+/** Without this, a store that a hook sets with enterWith() would stay for later jobs. */
+export const inOwnScope = <T>(run: () => T): T => new AsyncResource("drmq.job").runInAsyncScope(run);
 
 /** Returns the handler's result. A hook can replace the handler's error, but cannot suppress it. */
 export async function runAround([hook, ...rest]: AroundJob[], job: TaskJob, handler: () => unknown): Promise<unknown> {

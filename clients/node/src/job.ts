@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 // A job as its handler sees it, and the outcome of running it.
-import { AsyncResource } from "node:async_hooks";
 import { inspect, types } from "node:util";
 import type { Client, NewMessage, SendOptions } from "./client.js";
 import type { Class } from "./codec.js";
@@ -266,8 +265,7 @@ export class RunningJob implements Job<unknown> {
   /** `convert` prepares the return value for JSON, if it is stored. */
   async run(handler: () => unknown, convert = (value: unknown) => value): Promise<Outcome> {
     try {
-      // Without a scope of its own, a store that a hook sets with enterWith() would stay for later jobs.
-      const result = this.#keep(await new AsyncResource("drmq.job").runInAsyncScope(handler), convert);
+      const result = this.#keep(await handler(), convert);
       this.#hasEnded = true;
       if (!this.#followUps) return { route: "ack", result };
       const { jobs, batches } = this.#followUps;

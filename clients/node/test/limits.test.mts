@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
-import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { createServer, get } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { App, Queue, SoftTimeout, currentJob } from "drmq";
-import { until } from "./support.mjs";
+import { start, until } from "./support.mjs";
 
 async function working(work: (signal: AbortSignal) => Promise<void>, body: () => Promise<void>): Promise<void> {
   const stop = new AbortController();
@@ -55,12 +54,22 @@ test("a worker that has seen no outage also notices a missing schedule", async (
     until(() => task.unschedule("shop.report").then(() => lines.some((line) => line.includes("shop.report is missing")))));
 });
 
-test("a store that a plain handler enters ends with its job", async () => {
-  const [queue, tenant] = [new Queue<string | null, unknown>("tenants"), new AsyncLocalStorage<string>()];
-  const sent = await queue.sendMany(Array.from({ length: 40 }, (_, i) => ({ data: i % 2 ? null : "anna", keepResult: "1h" })));
-  await working((signal) => queue.work(({ data }) => (data ? tenant.enterWith(data) : tenant.getStore()), { signal }), async () => {
-    for (const job of sent) assert.equal(await job.result({ timeout: "60s" }), null);
-  });
+// It needs a process in which no AsyncLocalStorage has been used. From Node 24, such a store has never lasted.
+test("a store that the first handler enters stays, unlike that of a hook", { skip: parseInt(process.versions.node) >= 24 }, async (t) => {
+  const program = (hook: string, queue: string) => `
+    const { App } = require("drmq"), { AsyncLocalStorage } = require("node:async_hooks"), { equal } = require("node:assert/strict");
+    const [app, storage, stop] = [new App({ queue: "${queue}" }), new AsyncLocalStorage(), new AbortController()];
+    ${hook};
+    const task = app.task("use", { attempts: 1, keepResult: "1h" }, (value) => {
+      if (value) storage.enterWith(value);
+      if (value === "failed") throw new Error("no paper");
+      return storage.getStore();
+    });
+    app.work({ signal: stop.signal, log() {} });
+    task.send("${queue}").then((sent) => sent.result().catch(() => {})).then(() => task.send("")).then((sent) => sent.result())
+      .then((store) => equal(store, "${queue}")).finally(() => stop.abort());`;
+  for (const source of [program("", "stored"), program('app.afterJob(() => storage.enterWith("hook"))', "failed")])
+    assert.equal(await start(t, process.execPath, ["-e", source]).status, 0);
 });
 
 test("the attempts of a plain job without an id", () =>
