@@ -4,8 +4,9 @@
 import contextlib
 import importlib
 import re
+from collections.abc import Callable
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, unquote_plus
 
 from ._errors import Error
 from ._outbox_table import connector
@@ -22,9 +23,17 @@ IGNORED = {
 SSL_MODES = "disable", "allow", "prefer", "require", "verify-ca", "verify-full"
 
 
-def translate_query(query: str) -> str:
+def requote(text: str, decode: Callable[..., str] = unquote) -> str:
+    return quote(decode(text, errors="surrogateescape"), "", errors="surrogateescape")
+
+
+def translate_query(query: str, is_sqlalchemy: bool) -> str:
     """SQLAlchemy repeats host=NAME:PORT for several servers, and asyncpg has another name for sslmode."""
     pairs = [(name, value) for name, _, value in (one.partition("=") for one in query.split("&") if one)]
+    if is_sqlalchemy:  # it reads + as a space, and ignores a parameter without a value
+        pairs = [(name, requote(value, unquote_plus)) for name, value in pairs if value]
+    else:  # libpq rejects these characters, which are common in the parameter options
+        pairs = [(name, re.sub(r"=|(?<=\S) +(?=\S)", lambda match: quote(match[0]), value)) for name, value in pairs]
     hosts = [unquote(value) for name, value in pairs if name == "host"]
     parts = [re.fullmatch(r"([\w.-]+)(?::(\d+))?", host) for host in hosts]
     if (servers := [part for part in parts if part]) and len(servers) == len(hosts) and any(one[2] for one in servers):
@@ -43,23 +52,24 @@ class Dsn:
             raise TypeError(f"{FORM}, and cannot be of type {type(value).__name__}")
         self._is_ambiguous = False  # whether the host or the database may be a part of the password
         if url := URL.fullmatch(text):
-            text = self._translate(url[2], has_driver=bool(url[1]))
+            text = self._translate(url[2], is_sqlalchemy=bool(url[1]) or text is not value)
         elif text.strip() and not re.match(r"\s*\w+\s*=", text):
             raise ValueError(FORM)
         self._text = text
 
-    def _translate(self, rest: str, has_driver: bool) -> str:
-        login = ""
+    def _translate(self, rest: str, is_sqlalchemy: bool) -> str:
+        login, match = "", LOGIN.fullmatch(rest)
+        has_cut_query = bool(re.match(r"[^@/]*[?&]password=[^/]*@", rest))  # without a path, it is read as a login
         # SQLAlchemy allows more characters in a password than libpq, which may be reading a port and a path here.
-        if (match := LOGIN.fullmatch(rest)) and (has_driver or not re.match(r"\d*(,.*)?/", match[2])):
-            login = ":".join(quote(unquote(part, errors="surrogateescape"), "", errors="surrogateescape")
-                             for part in (match[1], match[2])) + "@"
-            rest = match[3]
+        if match and (is_sqlalchemy or not re.match(r"\d*(,.*)?" + ("[/?]" if "@" in match[1] else "/"), match[2])):
+            login, rest = f"{requote(match[1])}:{requote(match[2])}@", match[3]
             if re.match("[^/?]+@", rest):
                 raise ValueError(f"{FORM}. {ENCODING}")
+        self._is_ambiguous = has_cut_query or (bool(match) and "@" in rest)
+        if not login and (user := re.match("[^@/]*@", rest)):  # for libpq, it can contain a question mark
+            login, rest = user[0], rest[user.end():]
         place, _, query = rest.partition("?")
-        self._is_ambiguous = bool(match) and "@" in rest
-        return f"postgresql://{login}{place}" + (query and f"?{translate_query(query)}")
+        return f"postgresql://{login}{place}" + (query and f"?{translate_query(query, is_sqlalchemy)}")
 
     def check(self) -> None:
         """Raises an error if no attempt to connect could succeed. Without psycopg, the forwarder reports that."""

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The forms of the option outbox, and the secrets that settings can hold."""
+import contextlib
 import random
+import re
 import socket
 import subprocess
 import traceback
@@ -39,6 +41,9 @@ def options_of(value: object) -> Any:
     ("postgresql://a:b/c@h", "user=a password=b/c host=h"),
     ("postgres://h:5/d?user=a@b", "host=h port=5 dbname=d user=a@b"),
     ("postgresql://a:p%40@h:1,i:2/d?ssl=true", "user=a password=p@ host=h,i port=1,2 dbname=d sslmode=require"),
+    ("postgresql://a@h:5?application_name=b@c", "user=a host=h port=5 application_name=b@c"),
+    ("postgresql+psycopg://?options=-c+search_path=app&sslmode=", "options='-c search_path=app'"),
+    ("postgresql://?options=-c search_path=app&password=a+b", "options='-c search_path=app' password=a+b"),
     (" host = h password='a b'", "host=h password='a b'"),
 ])
 def test_the_forms_of_outbox(url: str, options: str) -> None:
@@ -54,6 +59,37 @@ def test_a_random_url_means_what_it_does_to_sqlalchemy() -> None:
         for value in text, (url := sqlalchemy.make_url(text)):
             if "\N{REPLACEMENT CHARACTER}" not in url.password:
                 assert options_of(value) == expected | {"password": url.password}
+
+
+def test_a_random_query_means_what_it_does_to_sqlalchemy() -> None:
+    chance = random.Random(3)
+    for _ in range(500):
+        value = "".join(chance.choices(["%", "%41", "%2B", *"g:/?#=+[], \\'é"], k=chance.randint(0, 6)))
+        url = sqlalchemy.make_url(text := f"postgresql+psycopg:///shop?options={value}")
+        for one in text, url, url.set(drivername="postgresql"):
+            assert options_of(one) == {"dbname": "shop", **url.query}, text
+
+
+def test_a_mutated_url_that_libpq_can_use_keeps_its_meaning() -> None:
+    """Any other URL either is accepted or gets a ValueError."""
+    chance, compared = random.Random(4), 0
+    seeds = "a:b@h:5/d?user=c&password=e", "a@[::1]:5,i:6?application_name=b@c", "%2Frun:5/d", "/d?host=/run&ssl=true"
+    for _ in range(5000):
+        rest = chance.choice(seeds)
+        for _ in range(chance.randint(0, 3)):
+            at, piece = chance.randint(0, len(rest)), chance.choice(["", "%40", "%ff", *"a5@:/?#&=+%[],\n\0é"])
+            rest = rest[:at] + piece + rest[at + chance.randint(0, 3):]
+        text, expected, actual = f"postgresql://{rest}", None, None
+        with contextlib.suppress(psycopg.Error, ValueError):
+            expected = psycopg.conninfo.conninfo_to_dict(text)
+        with contextlib.suppress(ValueError):
+            actual = options_of(text)
+        # libpq parses some hosts and ports to which it can never connect, and ends the text at a NUL.
+        if expected is not None and "\0" not in text and re.fullmatch(r"[\d,]*", expected.get("port", "")):
+            if not re.search(r"[]@?]|^[^/:]*:\d*$", expected.get("host", "")):
+                assert actual == expected, text
+                compared += 1
+    assert compared > 1000
 
 
 def test_no_random_text_is_quoted_in_an_error() -> None:
@@ -92,7 +128,7 @@ def test_a_worker_with_an_invalid_outbox_does_not_start(
 @pytest.mark.parametrize("form", [
     "postgresql+asyncpg://a:{secret}@127.0.0.1:{port}/d", "postgresql://a:{secret}/{secret}@127.0.0.1:{port}/d",
     "postgresql://127.0.0.1:{port}/d?password={secret}", "host=127.0.0.1 port={port} password={secret}",
-    "postgresql://a:b@127.0.0.1:{port}/{secret}@h/d",
+    "postgresql://a:b@127.0.0.1:{port}/{secret}@h/d", "postgresql://?password=a@%2Fnowhere%2F{secret}",
 ])
 def test_a_failure_to_connect_shows_no_password(form: str, port: int) -> None:
     app = drmq.App(outbox=form.format(secret=SECRET, port=port))
