@@ -142,11 +142,16 @@ class Forwarder:
         self._has_connected = False
         self._outage: str | None = None  # why the last report has failed
 
+    def database_problem(self) -> str | None:
+        if self._failures:
+            return "Cannot use the database"
+        return None if self._has_connected else "Connecting to the database"
+
     def health(self) -> tuple[str | None, str]:
         """Returns why it is not ready, and its role. A standby makes no requests to the gateway."""
         outage, role = (self._outage, "forwarding") if self._election.is_active else (None, "standing by")
-        if self._failures or not self._has_connected:
-            return "Cannot use the database" if self._failures else "Connecting to the database", "not forwarding"
+        if problem := self.database_problem():
+            return problem, "not forwarding"
         return outage, role
 
     def run(self, stop: threading.Event) -> None:

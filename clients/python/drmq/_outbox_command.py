@@ -100,12 +100,18 @@ def forward(app: App, connect: Connector, is_child: bool, pulse: Pulse) -> int:
         thread.join(EXIT_SECONDS)
         os._exit(0)
 
+    def state() -> tuple[str | None, str]:
+        if stop.is_set():
+            return STOPPING, "not forwarding"
+        # A worker has its own view of the gateway. That of the forwarder can be a minute old.
+        return (forwarder.database_problem(), "") if is_child else forwarder.health()
+
     stop, forwarder = threading.Event(), Forwarder(connect, app.queue)
     thread = threading.Thread(target=forwarder.run, args=(stop,))
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())
     thread.start()
-    pulse.state = lambda: (STOPPING, "not forwarding") if stop.is_set() else forwarder.health()
+    pulse.state = state
     log.info("Forwarding the outbox")
     if is_child:
         threading.Thread(target=watch_parent, daemon=True).start()

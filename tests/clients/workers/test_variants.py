@@ -27,6 +27,8 @@ As a program, it does what its argument says:
 - "show" prints the repr of the app, of a task and of a Queue, and then calls ping() and does not catch its error.
 """
 import contextlib
+import http.client
+import http.server
 import json
 import os
 import re
@@ -35,6 +37,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import threading
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -84,7 +87,7 @@ class Shop:
         command = [*wrapper, *WORKERS[self.variant.split("-")[0]], *options]
         command += ["--concurrency=4"] * ("concurrent" in self.variant)
         with open(self.directory / "log", "w") as log, subprocess.Popen(
-                command, env=environment(self.variant, DRMQ_URL=self.node.url, **more), cwd=self.directory,
+                command, env=environment(self.variant, **{"DRMQ_URL": self.node.url} | more), cwd=self.directory,
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log) as self.process:
             try:
                 yield self
@@ -253,6 +256,38 @@ def test_a_worker_is_ready_only_while_its_outbox_has_a_table(idle):
             server.psql("DROP TABLE drmq_outbox")
             idle.until(lambda: re.match("503 .*(outbox|database)", idle.probe("/ready")))
             assert not idle.logged(SECRET[:8])
+
+
+@pytest.mark.parametrize("variant", LANGUAGES)
+def test_a_failed_report_of_its_forwarder_leaves_a_worker_ready(idle):
+    """The next report can be a minute later, long after the worker has seen the gateway return."""
+    class Proxy(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            body, status, reply = self.rfile.read(int(self.headers.get("Content-Length", 0))), 503, b"{}"
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                if self.path == "/outbox/report":
+                    reports.append(body)
+                else:
+                    with contextlib.closing(http.client.HTTPConnection(idle.node.url.removeprefix("http://"))) as inner:
+                        inner.request(self.command, self.path, body, dict(self.headers))
+                        status, reply = (response := inner.getresponse()).status, response.read()
+                self.send_response_only(status)
+                self.end_headers()
+                self.wfile.write(reply)
+
+        do_POST = do_PUT = do_GET
+
+    reports = []
+    with Postgres("fsync=off") as server, http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, args=(0.02,), daemon=True).start()
+        settings = {"OUTBOX": f"postgresql://shop@/postgres?host={server.directory}",
+                    "DRMQ_URL": f"http://127.0.0.1:{proxy.server_port}"}
+        subprocess.run([*WORKERS[idle.variant.split("-")[0]], "--outbox=create"], check=True, timeout=60,
+                       env=environment(idle.variant, **settings))
+        with idle.working("--processes=1", "--health=127.0.0.1:0", **settings):
+            idle.until(lambda: len(reports) >= 3)
+            idle.until(lambda: idle.probe("/ready") == "200")
+        proxy.shutdown()
 
 
 @pytest.mark.parametrize("variant", LANGUAGES)
