@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The group and the policy of a queue that the library creates."""
 
+import functools
 import json
 from typing import Any
 
@@ -69,9 +70,13 @@ def test_a_late_worker_logs_what_it_has_missed(drmq_node: TemporaryNode, caplog:
 
 def test_the_declaration_of_a_sender_yields_to_a_group_that_has_joined(drmq_node: TemporaryNode) -> None:
     (sender := drmq.Queue("mail", group="billing")).send(0, id="a", until_finished=True)
+
+    def is_done(number: int) -> bool:
+        return bool(json.loads(ctl(f"jobs show mail 0:{number} --group mailers --json"))["state"] == "done")
+
     with drmq.Queue("mail", group="mailers").worker(print):
         for number in range(3):
-            until(lambda: json.loads(ctl(f"jobs show mail 0:{number} --group mailers --json"))["state"] == "done")
+            until(functools.partial(is_done, number))
             assert sender.send(0, id="a", until_finished=True).id == f"0:{number + 1}"
     assert len(ctl("jobs list billing mail --state ready").splitlines()) == 4
 
