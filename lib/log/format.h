@@ -130,7 +130,7 @@
  * Trailer, 80 bytes
  *     0    4  checksum of bytes 4..79
  *     4    4  magic "DRPK"
- *     8    4  format version, 1
+ *     8    4  format version: 2 if the pack has a slot, otherwise 1
  *    12    4  checksum of the extents
  *    16    8  shard
  *    24    8  id of the pack: random, never 0
@@ -141,12 +141,15 @@
  *    64    4  total length of the batches, or the length of the segment
  *    68    4  number of rows
  *    72    4  number of extents
- *    76    4  1: the batches are in the .seg file; otherwise 0
+ *    76    1  flags; 1: the batches are in the .seg file; 2: the pack has a slot
+ *    77    1  the slot, from 0 to 7; 0 without one
+ *    78    1  the number of packs that were written together to separate topics, or 0
+ *    79    1  zero
  *
  * Manifest, file "manifest": two copies, each padded with zeroes to a multiple of 4096 bytes
  *     0    4  checksum of the rest of the copy, padding included
  *     4    4  magic "DRMF"
- *     8    4  format version, 1
+ *     8    4  format version, from 1 to 3
  *    12    4  zero
  *    16    8  shard
  *    24    8  sequence: higher in each new manifest
@@ -154,7 +157,8 @@
  *    40    8  its append time
  *    48    4  number of packs
  *    52    4  number of partitions
- *    56    …  per pack, sorted by index, 56 bytes: bytes 24..79 of its trailer
+ *    56    …  per pack, sorted by index and slot, 56 bytes: bytes 24..79 of its trailer; in version 3,
+ *             also its notes
  *     …    …  per partition, sorted by id, 24 bytes: partition id (8), end offset (8), offset up
  *             to which this replica has compacted keys (8)
  *

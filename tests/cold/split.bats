@@ -28,7 +28,8 @@ split_off() {
 setup() {
         use_prefix "prefix$BATS_TEST_NUMBER"
         cd "$BATS_TEST_TMPDIR" || return
-        start_node original
+        # With segments of this size, the topics count as small, and share their objects.
+        start_node original --set log.segment_size=256M
         drmqctl topics create moves stays secret --local-retention 1d
         drmqctl topics create local
         for topic in moves stays secret local; do send_lines "$topic" 1 1000; done

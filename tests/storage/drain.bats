@@ -226,7 +226,7 @@ work_with_free() {
         done
         drmqctl groups alter workers --breaker off
         # Jobs that take some time are acknowledged in small groups, which take the most space.
-        start_worker "import time; time.sleep(0.001)
+        start_worker "sum(range(50000))
     if int(job.id.split(':')[-1]) % 50 == 0: raise drmq.PermanentFailure()"
         # At the floor, the worker repeats its request for a minute before it reports anything.
         has_stopped() {

@@ -532,6 +532,7 @@ static void notice_padding(struct enforcer *e) {
                 return;
         e->sorts = e->broker->shard_config.cleaner.sorts;
         e->open_index = open.first_index;
+        cleaner_note_segment(s->cleaner);
         e->must_enable_cleaner = cleaner_finds_padding(s->cleaner, PADDING_BYTES_ENABLING) ||
                                  cleaner_finds_scatter(s->cleaner) || needs_rows_early(e);
 }

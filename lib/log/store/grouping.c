@@ -143,7 +143,7 @@ int grouping_plan(struct grouping *g,
                   const struct grouping_hints *hints,
                   struct grouping_limits limits) {
         struct members m = {};
-        unsigned groups[ELEMENTSOF(m.all)];
+        unsigned groups[ELEMENTSOF(m.all)] = {};
         uint64_t n_bytes = 0;
 
         assert(limits.n_wanted >= 1 && limits.n_wanted <= limits.n_max &&

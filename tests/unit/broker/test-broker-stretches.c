@@ -272,6 +272,18 @@ TEST(a_mixed_bulk_log_starts_the_cleaner_and_counts_as_pending) {
         end(&n);
 }
 
+TEST(bulk_topics_that_are_written_in_turn_do_not_start_the_cleaner) {
+        struct node n;
+
+        prepare(&n, 1);
+        create_topics(&n, /* has_policies= */ false);
+        for (unsigned i = 0; i < 3 * 130; i++)
+                produce(&n, n.stream + i / 130, 0, 'S', STREAM_BYTES);
+        run(&n, 30);
+        ASSERT_FALSE(shard_of(&n)->state->policies.is_enabled);
+        end(&n);
+}
+
 TEST(without_sorting_topics_are_separated_only_when_something_must_go) {
         struct node n;
 

@@ -4,6 +4,11 @@
 
 #include "base/companions.h"
 
+/* A mixed segment adds these points, and any other takes one away. So the cleaner starts if over a quarter of the
+ * segments are mixed, but not for topics that are written one after the other. */
+#define MIXED_POINTS 3u
+#define MIXTURE_ENOUGH (3 * MIXED_POINTS)
+
 const struct grouping_hints *cleaner_grouping(const struct cleaner *c) {
         const struct shard *s = c->shard;
 
@@ -50,17 +55,28 @@ bool cleaner_finds_mixed(const struct cleaner *c, const struct pack *p) {
         return grouping_plan(&g, &c->hints, GROUPING_WIDE) >= 0 && g.n_groups > 1;
 }
 
-bool cleaner_finds_mixed_log(const struct cleaner *c) {
+/* The sizes are those of the whole partitions, because the log has no rows to count. */
+static bool was_mixed_since(const struct cleaner *c, int64_t time_ms) {
         _cleanup_(grouping_done) struct grouping g = {};
 
-        if (!cleaner_grouping(c))
-                return false;
         MAP_FOREACH(&c->shard->state->partitions, n) {
                 const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
 
-                if (p->id != PARTITION_OUTCOMES && p->n_bytes > 0 &&
+                if (p->id != PARTITION_OUTCOMES && p->last_append_ms > time_ms &&
                     grouping_add(&g, p->id, p->n_bytes) < 0)
                         return false;
         }
         return grouping_plan(&g, &c->hints, GROUPING_WIDE) >= 0 && g.n_groups > 1;
+}
+
+void cleaner_note_segment(struct cleaner *c) {
+        if (cleaner_grouping(c) && was_mixed_since(c, c->mixture_ms))
+                c->mixture = MIN(c->mixture + MIXED_POINTS, MIXTURE_ENOUGH);
+        else if (c->mixture > 0)
+                c->mixture--;
+        c->mixture_ms = c->shard->state->time_ms;
+}
+
+bool cleaner_finds_mixed_log(const struct cleaner *c) {
+        return c->mixture == MIXTURE_ENOUGH;
 }

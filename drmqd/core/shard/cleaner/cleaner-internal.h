@@ -107,6 +107,8 @@ struct cleaner {
         bool has_memory, compactor_awaits_memory; /* I10 */
         uint64_t shortened_index; /* sort_shorten_log() has considered the log up to here */
         bool is_log_scattered;    /* at that time */
+        unsigned mixture;         /* cleaner_note_segment() has counted the batches up to… */
+        int64_t mixture_ms;       /* …this append time */
         uint64_t logged_bytes;    /* by all shards of the node, at logged_usec */
         usec_t logged_usec;
 };
@@ -139,7 +141,7 @@ bool cleaner_has_ample_space(const struct cleaner *c, uint64_t n_bytes);
 void cleaner_describe(void *userdata, struct grouping_item *item);
 /* For pack.usage.is_mixed. */
 bool cleaner_finds_mixed(const struct cleaner *c, const struct pack *p);
-/* An estimate of the same for the Raft log, from the totals of the partitions. */
+/* An estimate of the same for the recent segments of the Raft log. */
 bool cleaner_finds_mixed_log(const struct cleaner *c);
 
 /* cleaner-survey.c and cleaner-rewrite.c. These return true if they have started a task. */

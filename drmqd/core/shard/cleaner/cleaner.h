@@ -120,6 +120,8 @@ void cleaner_request(struct cleaner *c);
 /* Whether cleaning a shard that has no store yet would free at least @min_bytes of padding. It is an estimate,
  * and takes time in proportion to the number of partitions and segments. */
 bool cleaner_finds_padding(const struct cleaner *c, uint64_t min_bytes);
+/* On the leader of a shard whose cleaner has not started: call it for each new segment, before cleaner_finds_scatter(). */
+void cleaner_note_segment(struct cleaner *c);
 /* Whether the log has old segments that should move to the store to be sorted. It is an estimate, and takes time in
  * proportion to the number of partitions and segments, as does cleaner_sort_backlog(). */
 bool cleaner_finds_scatter(const struct cleaner *c);
