@@ -54,7 +54,7 @@ free_disks() { rm "$cluster"/*/disk/filler; }
 
 # A Python worker, whose handler ends with that statement. It appends the attempt of each run to the file "runs".
 start_worker() {
-        DRMQ_URL=$url PYTHONPATH=$BATS_TEST_DIRNAME/../../clients/python python3 -B -c "
+        DRMQ_URL=$url PYTHONPATH=$BATS_TEST_DIRNAME/../../clients/python:$BATS_TEST_DIRNAME/../lib python3 -B -c "
 import drmq
 runs, next = open('runs', 'a', buffering=1), drmq.Queue('next')
 def handle(job):
@@ -226,7 +226,7 @@ work_with_free() {
         done
         drmqctl groups alter workers --breaker off
         # Jobs that take some time are acknowledged in small groups, which take the most space.
-        start_worker "sum(range(50000))
+        start_worker "__import__('waiting').let_time_pass(0.001, 'the job is running')
     if int(job.id.split(':')[-1]) % 50 == 0: raise drmq.PermanentFailure()"
         # At the floor, the worker repeats its request for a minute before it reports anything.
         has_stopped() {
