@@ -144,7 +144,7 @@ static void scan_document(struct scanner *s) {
         s->use.is_word |= body.n_arguments > 0;
 }
 
-/* What the next word of a command is. */
+/* The role of the next word of a command. */
 enum place {
         PLACE_NAME,
         PLACE_SET,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the manifest stores about a pack besides its trailer: struct pack_notes in log/store/pack.h. */
+/* The facts about a pack that only the manifest stores: struct pack_notes in log/store/pack.h. */
 #include "log/store/pack.h"
 
 static uint64_t gap_after(const struct pack_span *s) {

@@ -54,7 +54,7 @@ struct pack_info {
         struct pack_slot slot;
 };
 
-/* What only the manifest stores about a pack. */
+/* The facts about a pack that only the manifest stores. */
 struct pack_notes {
         int64_t dead_ms; /* since when it has held deleted messages; 0: it holds none */
         /* Ascending ranges of ids that include all of its partitions. If there are none, it may have any. */

@@ -235,7 +235,7 @@ END
         drmqctl jobs show "$topic" large --json | jq -e '.state == "done" and (.has_result | not)'
 }
 
-@test "a result that is rejected for good makes a dead letter without another run" {
+@test "a result that is rejected permanently makes a dead letter without another run" {
         topic=$(printf %0240d 0) # too long for the name of its results
         drmq-send "$topic" --keep-result 1h a
         work 'echo >>runs' -e

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the housekeeping of small topics costs beside a stream, and when deleted messages leave the files. */
+/* The cost of small topics' housekeeping beside a stream, and when deleted messages leave the files. */
 #include <stdio.h>
 
 #include "drmqd/core/node/route.h"

@@ -10,7 +10,7 @@
 #define SMALL_FRACTION 8u
 #define SMALL_RUN 8u
 /* With the default log.clean_within, deleted messages leave the files within a day, or within a week if the rewrite copies
- * more than so many times what it frees. It begins six hours before that. */
+ * more than COPY_RATIO_MAX times what it frees. It begins six hours before that. */
 #define DAY_PERIODS 144u
 #define WEEK_PERIODS (7 * DAY_PERIODS)
 #define EARLY_PERIODS 36u
