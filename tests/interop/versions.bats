@@ -15,6 +15,7 @@ setup_file() {
         ln -s "$tools/@opentelemetry" "$app/node_modules/"
         cp -r "$root/clients/python/tests" "$root"/clients/node/test/* "$app"
         cd "$app"
+        rm tests/test_settings.py # it needs psycopg and SQLAlchemy, which these runtimes lack
         "$tools/.bin/tsc" --noCheck --module node16 --target es2022 ./*.mts ./*.cts
 }
 

@@ -33,7 +33,10 @@ test("a soft timeout aborts the signal, and the handler's outcome counts", async
 
 test("a soft timeout ends a request of fetch or node:http", async (t) => {
   const server = createServer(() => {}).listen(0, "127.0.0.1");
-  t.after(() => server.close().closeAllConnections());
+  t.after(() => {
+    server.close();
+    server.closeAllConnections();
+  });
   await once(server, "listening");
   const [app, url] = [new App({ queue: "requests" }), `http://127.0.0.1:${(server.address() as AddressInfo).port}`];
   const task = app.task("get", { softTimeout: "100ms", attempts: 1, keepResult: "1h" }, (isFetch: boolean) => {
