@@ -42,6 +42,7 @@ bench_begin() {
         trap 'exit 130' INT TERM
         # What lib/cluster has of bats: a folder.
         BATS_FILE_TMPDIR=$work
+        export DRMQ_PORT_COUNTER=$work/port-counter
         mkdir "$work/bin"
         cp "$bin"/{drmqd,drmq-send,drmq-recv,drmqctl} "$work/bin/"
         # The load generator is the same, whichever build is measured, unless the script chooses another.
