@@ -5,16 +5,20 @@ import java.io.DataInputStream;
 import java.io.InputStreamReader;
 import java.net.Socket;
 import java.nio.ByteBuffer;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.HashMap;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Random;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -44,11 +48,20 @@ import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.RetriableException;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
+import org.apache.kafka.common.serialization.Serdes;
+import org.apache.kafka.streams.KafkaStreams;
+import org.apache.kafka.streams.StreamsBuilder;
+import org.apache.kafka.streams.StreamsConfig;
+import org.apache.kafka.streams.kstream.Consumed;
+import org.apache.kafka.streams.kstream.Grouped;
+import org.apache.kafka.streams.kstream.Materialized;
+import org.apache.kafka.streams.state.Stores;
 
 /**
  * The Kafka client of peers.sh. It reads lines "COMMAND ADDRESS TOPIC [NAME=VALUE]..." and prints a line for each, which is
  * usually a rate per second or a time in milliseconds. A name with a dot is a setting of the command's producer, consumer, topic
- * or group. The clients of a topic stay connected until "close". Any error ends the program.
+ * or group. The kernel sizes the socket buffers, unless the line has "buffers=default". The clients of a topic stay connected until
+ * "close". Any error ends the program.
  */
 public final class PeerBench {
     private static final Duration PATIENCE = Duration.ofSeconds(60);
@@ -70,6 +83,13 @@ public final class PeerBench {
     private static final AtomicLong LONGEST_NANOS = new AtomicLong();
     private static volatile boolean isWatching;
     private static Future<?> watcher;
+
+    // Gets a permit for each message that the application of "aggregate" has counted.
+    private static final Semaphore AGGREGATED = new Semaphore(0);
+
+    private interface Task {
+        void run(int index) throws Exception;
+    }
 
     private final String address;
     private final String topic;
@@ -98,13 +118,35 @@ public final class PeerBench {
         return Long.toString(Math.round(messages / (now() - start)));
     }
 
+    private static String milliseconds(double seconds) {
+        return Double.toString(Math.round(seconds * 1e6) / 1e3);
+    }
+
     private double number(String name) {
         return Double.parseDouble(arguments.get(name));
     }
 
+    private int integer(String name, int otherwise) {
+        return arguments.containsKey(name) ? (int) number(name) : otherwise;
+    }
+
+    private static void inParallel(int count, Task task) throws Exception {
+        var tasks = IntStream.range(0, count).<Callable<Void>>mapToObj(i -> () -> {
+            task.run(i);
+            return null;
+        });
+        for (var result : THREADS.invokeAll(tasks.toList()))
+            result.get();
+    }
+
+    private void checkDeadline(double end) {
+        if (now() > end)
+            throw new IllegalStateException("The messages of " + topic + " do not arrive");
+    }
+
     /** With "topics", a command applies to that many: TOPIC, TOPIC-1 and so on. */
     private List<String> topics() {
-        return IntStream.range(0, Integer.parseInt(arguments.getOrDefault("topics", "1")))
+        return IntStream.range(0, integer("topics", 1))
                 .mapToObj(i -> i == 0 ? topic : topic + "-" + i).toList();
     }
 
@@ -116,8 +158,10 @@ public final class PeerBench {
         var config = new HashMap<String, Object>(more);
         config.put("bootstrap.servers", address);
         config.put("enable.metrics.push", false);
-        config.putIfAbsent("send.buffer.bytes", -1);
-        config.putIfAbsent("receive.buffer.bytes", -1);
+        if (!"default".equals(arguments.get("buffers"))) {
+            config.put("send.buffer.bytes", -1);
+            config.put("receive.buffer.bytes", -1);
+        }
         return config;
     }
 
@@ -142,6 +186,16 @@ public final class PeerBench {
                 () -> new KafkaProducer<>(config(settings), new ByteArraySerializer(), new ByteArraySerializer()));
     }
 
+    /** Returns the "producers", which already know the topic's partitions. */
+    private List<KafkaProducer<byte[], byte[]>> producers(int otherwise) throws Exception {
+        var producers = new ArrayList<KafkaProducer<byte[], byte[]>>();
+
+        for (int i = 0; i < integer("producers", otherwise); i++)
+            producers.add(producer(i));
+        inParallel(producers.size(), i -> producers.get(i).partitionsFor(topic));
+        return producers;
+    }
+
     private KafkaProducer<byte[], byte[]> transactionalProducer(int index) throws Exception {
         return client("transactional " + index, () -> {
             var config = config(settings);
@@ -162,12 +216,25 @@ public final class PeerBench {
     }
 
     private KafkaShareConsumer<byte[], byte[]> member(int index) throws Exception {
-        return client("member " + index, () -> {
+        return client("member " + index, () -> newMember(topic));
+    }
+
+    private KafkaShareConsumer<byte[], byte[]> newMember(String group) {
+        var config = config(settings);
+        config.put("group.id", group);
+        var member = new KafkaShareConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        member.subscribe(List.of(topic));
+        return member;
+    }
+
+    /** Returns the only member of a consumer group. */
+    private KafkaConsumer<byte[], byte[]> subscriber(int index) throws Exception {
+        return client("subscriber " + index, () -> {
             var config = config(settings);
-            config.put("group.id", topic);
-            var member = new KafkaShareConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer());
-            member.subscribe(List.of(topic));
-            return member;
+            config.put("group.id", topic + "-" + index);
+            var subscriber = new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+            subscriber.subscribe(List.of(topic));
+            return subscriber;
         });
     }
 
@@ -232,9 +299,7 @@ public final class PeerBench {
      * different partitions, as if they had keys. Several "producers" take turns at sending a hundred messages.
      */
     private String produce() throws Exception {
-        var producers = new ArrayList<KafkaProducer<byte[], byte[]>>();
-        for (int i = 0; i < Integer.parseInt(arguments.getOrDefault("producers", "1")); i++)
-            producers.add(producer(i));
+        var producers = producers(1);
         var value = new byte[(int) number("size")];
         int spread = arguments.containsKey("spread") ? (int) number("spread") : 0;
         double limit = arguments.containsKey("count") ? number("count") : Double.MAX_VALUE;
@@ -250,6 +315,46 @@ public final class PeerBench {
         }
         producers.forEach(KafkaProducer::flush);
         return rate(count, start);
+    }
+
+    /**
+     * The "producers" send "count" messages in all, each from its own thread. The messages have one of that many "keys", or none.
+     * Their values are hexadecimal digits, which compress to about half. Returns the seconds.
+     */
+    private String flood() throws Exception {
+        var producers = producers(1);
+        int size = integer("size", KEYED_VALUE_BYTES), keys = integer("keys", 0);
+        var values = new byte[Math.max(1, (128 << 10) / size)][];
+
+        for (int i = 0; i < values.length; i++) {
+            var bytes = new byte[size / 2];
+            new Random(i).nextBytes(bytes);
+            values[i] = HexFormat.of().formatHex(bytes).getBytes();
+        }
+        int count = (int) number("count");
+        double start = now();
+        inParallel(producers.size(), index -> {
+            var producer = producers.get(index);
+            var random = new Random();
+            for (int i = index, n = 0; i < count; i += producers.size(), n++)
+                producer.send(new ProducerRecord<>(topic, keys > 0 ? randomKey(random, keys) : null, values[n % values.length]), CHECK);
+            producer.flush();
+        });
+        return Double.toString(now() - start);
+    }
+
+    /** Each of the "producers" waits for one keyed message at a time, for "seconds". Returns their number, and the seconds. */
+    private String await() throws Exception {
+        var producers = producers(1);
+        var value = new byte[KEYED_VALUE_BYTES];
+        var count = new AtomicLong();
+        double start = now(), end = start + number("seconds");
+
+        inParallel(producers.size(), i -> {
+            for (var random = new Random(); now() < end; count.incrementAndGet())
+                producers.get(i).send(new ProducerRecord<>(topic, randomKey(random), value)).get();
+        });
+        return count + " " + (now() - start);
     }
 
     /** Reads the first "count" messages over and over. The topic must have more, so that no fetch waits at its end. */
@@ -270,11 +375,10 @@ public final class PeerBench {
         return rate(count, start);
     }
 
-    /** Applies the settings to the share group that is named after the topic. */
-    private String configure() throws Exception {
+    private String configure(String group, Map<String, String> settings) throws Exception {
         var changes = settings.entrySet().stream()
                 .map(setting -> new AlterConfigOp(new ConfigEntry(setting.getKey(), setting.getValue()), AlterConfigOp.OpType.SET));
-        admin().incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, topic), changes.toList())).all().get();
+        admin().incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group), changes.toList())).all().get();
         return "null";
     }
 
@@ -305,6 +409,84 @@ public final class PeerBench {
         if (count.get() == 0)
             throw new IllegalStateException("No message has arrived from " + topic);
         return rate(count.get(), start) + " " + count.get();
+    }
+
+    /**
+     * The "members" of a new share group work off the topic's "count" messages. The time begins when each has received some,
+     * because joining takes a heartbeat interval. Returns the rate.
+     */
+    private String workOff() throws Exception {
+        String group = topic + "-" + System.nanoTime();
+        int members = (int) number("members");
+        long count = (long) number("count");
+        double deadline = now() + 2 * PATIENCE.toSeconds();
+        AtomicLong received = new AtomicLong(), early = new AtomicLong(), start = new AtomicLong(), end = new AtomicLong();
+        var joined = new CyclicBarrier(members, () -> {
+            early.set(received.get());
+            start.set(System.nanoTime());
+        });
+
+        configure(group, Map.of("share.auto.offset.reset", "earliest"));
+        inParallel(members, i -> {
+            try (var member = newMember(group)) {
+                for (boolean hasJoined = false; end.get() == 0; checkDeadline(deadline)) {
+                    var records = member.poll(Duration.ofMillis(50));
+                    for (var record : records)
+                        if (record.deliveryCount().orElseThrow() == 1 && received.incrementAndGet() == count)
+                            end.set(System.nanoTime());
+                    if (!hasJoined && !records.isEmpty()) {
+                        joined.await(PATIENCE.toSeconds(), TimeUnit.SECONDS);
+                        hasJoined = true;
+                    }
+                }
+            }
+        });
+        return Long.toString(Math.round((count - early.get()) * 1e9 / (end.get() - start.get())));
+    }
+
+    /**
+     * Sends as "flood" does, while Kafka Streams repartitions the messages and counts them by key. Its state is in the "directory".
+     * Returns the rate until all are counted.
+     */
+    private String aggregate() throws Exception {
+        client("streams", () -> {
+            var builder = new StreamsBuilder();
+            builder.stream(topic, Consumed.with(Serdes.String(), Serdes.ByteArray()))
+                    .groupBy((key, value) -> key + "'", Grouped.with(Serdes.String(), Serdes.ByteArray()))
+                    .aggregate(() -> 0L, (key, value, count) -> {
+                        AGGREGATED.release();
+                        return count + 1;
+                    }, Materialized.<String, Long>as(Stores.inMemoryKeyValueStore("counts")).withValueSerde(Serdes.Long()));
+
+            var config = config(Map.of("application.id", "count-" + topic, "processing.guarantee", "exactly_once_v2"));
+            config.put("state.dir", Files.createTempDirectory(Path.of(arguments.get("directory")), "streams").toString());
+            var streams = new KafkaStreams(builder.build(), new StreamsConfig(config));
+            streams.start();
+            return streams;
+        });
+        int count = (int) number("count");
+        double start = now();
+
+        flood();
+        if (!AGGREGATED.tryAcquire(count, 2 * PATIENCE.toSeconds(), TimeUnit.SECONDS))
+            throw new IllegalStateException("Only " + AGGREGATED.availablePermits() + " messages of " + topic + " were counted");
+        return rate(count, start);
+    }
+
+    /** Creates "count" topics of three partitions, ten in a request, and deletes them. Returns the milliseconds of each per topic. */
+    private String churn() throws Exception {
+        String prefix = topic + "-" + System.nanoTime() + "-";
+        var requests = IntStream.range(0, (int) number("count")).boxed()
+                .collect(Collectors.groupingBy(i -> i / 10, Collectors.mapping(i -> prefix + i, Collectors.toList()))).values();
+        var admin = admin();
+        double start = now();
+
+        for (var names : requests)
+            admin.createTopics(names.stream().map(name -> new NewTopic(name, Optional.of(3), Optional.empty())).toList()).all().get();
+        double created = now();
+        for (var names : requests)
+            admin.deleteTopics(names).all().get();
+        return milliseconds((created - start) / number("count")) + " " + milliseconds((now() - created) / number("count"));
     }
 
     /** Each of the "producers" commits one message at a time to a partition of its own, for "seconds". */
@@ -368,16 +550,17 @@ public final class PeerBench {
     }
 
     private static byte[] randomKey(Random random) {
-        return Integer.toString(1_000_000_000 + random.nextInt(1_000_000)).getBytes();
+        return randomKey(random, 1_000_000);
+    }
+
+    private static byte[] randomKey(Random random, int keys) {
+        return Integer.toString(1_000_000_000 + random.nextInt(keys)).getBytes();
     }
 
     /** Sends keyed messages at a fixed "rate" while the condition holds for their number. Each has the time when it was due. */
     private Callable<Void> keyedSender(LongPredicate condition) throws Exception {
-        var producers = new ArrayList<KafkaProducer<byte[], byte[]>>();
-        for (int i = 0; i < KEYED_PRODUCERS; i++) {
-            producers.add(producer(i));
-            producer(i).partitionsFor(topic);
-        }
+        var producers = producers(KEYED_PRODUCERS);
+
         return () -> {
             var random = new Random(1);
             var value = new byte[KEYED_VALUE_BYTES];
@@ -386,9 +569,9 @@ public final class PeerBench {
             for (int i = 0; condition.test(i); i++, due += interval) {
                 // Waking up for each message would take much of a core.
                 while (System.nanoTime() < due)
-                    LockSupport.parkNanos(5 * interval);
+                    LockSupport.parkNanos(500_000);
                 ByteBuffer.wrap(value).putLong(due);
-                producers.get(i % KEYED_PRODUCERS).send(new ProducerRecord<>(topic, randomKey(random), value), CHECK);
+                producers.get(i % producers.size()).send(new ProducerRecord<>(topic, randomKey(random), value), CHECK);
             }
             producers.forEach(KafkaProducer::flush);
             return null;
@@ -400,41 +583,50 @@ public final class PeerBench {
         var reader = new KafkaConsumer<>(config(settings), new ByteArrayDeserializer(), new ByteArrayDeserializer());
         var all = partitions((int) number("partitions"));
 
-        reader.assign(IntStream.range(0, all.size()).filter(i -> i % number("consumers") == index).mapToObj(all::get).toList());
+        reader.assign(IntStream.range(0, all.size()).filter(i -> (i - index) % number("consumers") == 0).mapToObj(all::get).toList());
         reader.assignment().forEach(reader::position);
         return reader;
     }
 
-    /** Sends "count" keyed messages while "consumers" follow. Returns the median and the p99, as "latency" does. */
+    /**
+     * Sends "count" keyed messages while "consumers" share them, or while each of the "groups" gets all. With "commits=1", a group
+     * commits after each poll. Returns the median and the p99, as "latency" does.
+     */
     private String follow() throws Exception {
-        var latencies = new long[(int) number("count")];
+        int count = (int) number("count"), groups = integer("groups", 0);
+        boolean commits = integer("commits", 0) == 1;
+        var latencies = new long[count * Math.max(groups, 1)];
+        var readers = new ArrayList<KafkaConsumer<byte[], byte[]>>();
         var received = new AtomicLong();
-        var tasks = new ArrayList<Callable<Void>>();
-        double end = now() + latencies.length / number("rate") + PATIENCE.toSeconds();
+        double end = now() + count / number("rate") + 2 * PATIENCE.toSeconds();
 
-        for (int i : IntStream.range(0, (int) number("consumers")).toArray()) {
-            KafkaConsumer<byte[], byte[]> reader = client("reader " + i, () -> reader(i));
-            tasks.add(() -> {
-                while (received.get() < latencies.length && now() < end)
-                    for (var record : reader.poll(Duration.ofMillis(50)))
-                        latencies[(int) received.getAndIncrement()] = (System.nanoTime() - ByteBuffer.wrap(record.value()).getLong()) / 1000;
-                return null;
-            });
-        }
-        tasks.add(keyedSender(sent -> sent < latencies.length));
-        for (var result : THREADS.invokeAll(tasks))
-            result.get();
-        if (received.get() < latencies.length)
-            throw new IllegalStateException("Only " + received + " messages have arrived from " + topic);
+        for (int i : IntStream.range(0, integer("consumers", groups)).toArray())
+            readers.add(groups > 0 ? subscriber(i) : client("reader " + i, () -> reader(i)));
+        inParallel(groups, i -> {
+            for (; readers.get(i).assignment().isEmpty(); checkDeadline(end))
+                readers.get(i).poll(Duration.ofMillis(50));
+            readers.get(i).assignment().forEach(readers.get(i)::position);
+        });
+        var sender = THREADS.submit(keyedSender(sent -> sent < count));
+        inParallel(readers.size(), i -> {
+            for (; received.get() < latencies.length; checkDeadline(end)) {
+                var records = readers.get(i).poll(Duration.ofMillis(50));
+                for (var record : records)
+                    latencies[(int) received.getAndIncrement()] = (System.nanoTime() - ByteBuffer.wrap(record.value()).getLong()) / 1000;
+                if (commits && !records.isEmpty())
+                    readers.get(i).commitSync();
+            }
+        });
+        sender.get();
         return percentiles(latencies);
     }
 
     /**
      * New "consumers" read the oldest "percent" of the "partitions", for at most "seconds". With a "rate", keyed messages are sent
-     * meanwhile. Returns the bytes of the values, and the seconds.
+     * meanwhile. With "copies", that many such sets of consumers read at once. Returns the bytes of the values, and the seconds.
      */
     private String drain() throws Exception {
-        var readers = IntStream.range(0, (int) number("consumers")).mapToObj(this::reader).toList();
+        var readers = IntStream.range(0, (int) number("consumers") * integer("copies", 1)).mapToObj(this::reader).toList();
         var tasks = readers.stream().<Callable<Long>>map(reader -> () -> drain(reader)).toList();
         var bytes = new AtomicLong();
         var sender = THREADS.submit(arguments.containsKey("rate") ? keyedSender(sent -> bytes.get() == 0) : () -> null);
@@ -483,7 +675,37 @@ public final class PeerBench {
 
         if (sumOfOffsets((int) number("partitions"), OffsetSpec.forTimestamp((long) number("time"))) <= 0)
             throw new IllegalStateException("The time is not within " + topic);
-        return Double.toString(Math.round((now() - start) * 1e6) / 1e3);
+        return milliseconds(now() - start);
+    }
+
+    /**
+     * For "seconds", reads the message at a random offset, and then finds its time in all "partitions". Returns the mean
+     * milliseconds of the search and of the read.
+     */
+    private String seek() throws Exception {
+        var consumer = consumer();
+        var all = partitions((int) number("partitions"));
+        var ends = consumer.endOffsets(all);
+        var random = new Random();
+        double searching = 0, reading = 0;
+        int count = 0;
+
+        for (double end = now() + number("seconds"); now() < end; count++) {
+            var partition = all.get(random.nextInt(all.size()));
+            long offset = random.nextLong(ends.get(partition));
+            double start = now();
+
+            consumer.assign(List.of(partition));
+            consumer.seek(partition, offset);
+            var record = consumer.poll(PATIENCE).iterator().next();
+            double read = now();
+            var found = consumer.offsetsForTimes(all.stream().collect(Collectors.toMap(each -> each, each -> record.timestamp())));
+            searching += now() - read;
+            reading += read - start;
+            if (record.offset() != offset || found.get(partition).offset() > offset)
+                throw new IllegalStateException("The offset " + offset + " of " + partition + " was not found");
+        }
+        return milliseconds(searching / count) + " " + milliseconds(reading / count);
     }
 
     /**
@@ -599,8 +821,9 @@ public final class PeerBench {
     }
 
     private static String close() throws Exception {
-        for (var client : CLIENTS.values())
-            client.close();
+        var clients = List.copyOf(CLIENTS.values());
+
+        inParallel(clients.size(), i -> clients.get(i).close());
         CLIENTS.clear();
         return "null";
     }
@@ -614,15 +837,21 @@ public final class PeerBench {
             case "leader" -> command.leader();
             case "delete" -> command.delete();
             case "produce" -> command.produce();
+            case "flood" -> command.flood();
+            case "await" -> command.await();
             case "consume" -> command.consume();
             case "reach" -> command.reach();
-            case "configure" -> command.configure();
+            case "configure" -> command.configure(command.topic, command.settings);
             case "commit" -> command.commit();
             case "share" -> command.share();
+            case "work-off" -> command.workOff();
+            case "aggregate" -> command.aggregate();
+            case "churn" -> command.churn();
             case "latency" -> command.latency();
             case "follow" -> command.follow();
             case "drain" -> command.drain();
             case "search" -> command.search();
+            case "seek" -> command.seek();
             case "scatter" -> command.scatter();
             case "watch" -> command.watch();
             case "pause" -> pause();

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # DRMQ against other systems: peers.sh [OPTION]... [ROW]... README.md describes the options and the method, and
-# figures/peers.toml the rows.
+# the files in figures/ the rows.
 # shellcheck disable=SC2034,SC2154 # shared with the files that it sources
 . "$(dirname "$0")/bench.bash"
 . "$root/tests/bench/peers/servers.bash"
@@ -14,13 +14,21 @@ comparisons=(
         {small,read,large,producers,queue,single}-1 {single,single-synced}-3
         {celery,bullmq}-{work,empty,start,synced}-1
 )
+# A row of the README follows those that warm up the same code. The last row replaces the warm Kafka.
+everyday=(
+        everyday-{send-each,commits,fan-out,live,send-{zstd,large,unkeyed,keyed}}-1
+        everyday-{read-{large,unkeyed,by-four,keyed},seek,read-{singles,disk},share,share-singles,streams,topics,restart}-1
+)
 backlogs=(
-        backlog-{live,12,topics,100,librdkafka,sort,sixteen,single,shell-100,shell-1000,delayed,layouts}-1
+        backlog-{topics,librdkafka,sort,sixteen,single,shell-100,shell-1000,delayed,layouts}-1
         backlog-nodes-3 backlog-{mirror,restore,search}-1
 )
 # In these rows, another build of DRMQ can take the place of the peer.
-build_rows=(kafka-{small,large,consume,share,commit}-1 {small,read,producers,queue,single}-1 backlog-{live,12,topics,100,librdkafka,sixteen,single}-1)
-all_rows=("${comparisons[@]}" "${backlogs[@]}" failover-3 sustained-3)
+build_rows=(
+        kafka-{small,large,consume,share,commit}-1 {small,read,producers,queue,single}-1
+        backlog-{topics,librdkafka,sixteen,single}-1 "${everyday[@]}"
+)
+all_rows=("${comparisons[@]}" "${everyday[@]}" "${backlogs[@]}" failover-3 sustained-3)
 peers=$root/build/peers
 rounds=7 duration=1 warmup=90 messages=3000000 long=600 other_build='' generator_folder=$bin
 
@@ -61,11 +69,11 @@ for row in ${other_build:+"${!chosen[@]}"}; do
 done
 
 fetch() { # ROW
-        [[ -z $other_build || $1 == kafka-* || $1 == backlog-* ]] || return 0
+        [[ -z $other_build || $1 == kafka-* || $1 == backlog-* || $1 == everyday-* ]] || return 0
         case $1 in
         backlog-librdkafka-*) command -v kcat >/dev/null || "$root/make/deps.sh" bench ;;&
         kafka-mirror-*) "$root/tests/lib/fetch-jars.sh" "$root/tests/interop/jars/mirror.pom.xml" "$root/build/interop/mirror" ;;&
-        kafka-* | backlog-*)
+        kafka-* | backlog-* | everyday-*)
                 kafka_fetch
                 return
                 ;;
@@ -103,6 +111,7 @@ PATH=$PATH:$root/build/bench
 . "$root/tests/bench/peers/other-rows.bash"
 . "$root/tests/bench/peers/job-rows.bash"
 . "$root/tests/bench/peers/backlog-rows.bash"
+. "$root/tests/bench/peers/everyday-rows.bash"
 # Kafka keeps several files open for each partition.
 ulimit -n "$(ulimit -Hn)"
 
@@ -121,8 +130,12 @@ for row in "${all_rows[@]}"; do
                 tail -v -n 10 "$work"/servers/*/*/log >&2 || true
                 failures+=("$row")
                 record_part failed "$row"
-                # A warm Kafka takes minutes to replace, and the backlog rows can continue with its topics.
-                if [[ $row == backlog-* ]] && server_select kafka-1 && cluster_is_up 1; then servers_keep kafka-1; else servers_keep; fi
+                # A warm Kafka takes minutes to replace, and these rows can continue with its topics.
+                if [[ $row == backlog-* || $row == everyday-* ]] && server_select kafka-1 && cluster_is_up 1; then
+                        servers_keep kafka-1
+                else
+                        servers_keep
+                fi
         else
                 record_part "done" "$row"
         fi

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from figures import chart, tables
-from figures.rows import Json, PublishError, Row, check_plan, read_rows, run_names
+from figures.rows import Json, PublishError, Row, check_plan, figure_ids, read_rows, run_names
 
 TOP = Path(__file__).resolve().parents[2]
 RESULTS = TOP / "tests/bench/results.json"
@@ -135,7 +135,7 @@ def run_benchmarks(plan: Json, programs: Path, words: list[str], no_profile: boo
             continue
         line = " ".join([command["run"], *chosen]).rstrip()
         print(f"==== {line}", flush=True)
-        for part, run in measure(line, set(chosen), programs, {row["id"] for row in plan["row"]}):
+        for part, run in measure(line, set(chosen), programs, figure_ids(plan)):
             name = chosen.pop(part)
             runs[name] = conditions | {"command": name} | run
             save_runs()

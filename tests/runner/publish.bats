@@ -174,3 +174,24 @@ END
         grep -F '| B | 3.0 |' docs/performance.md
         grep -F 'built without' docs/performance.md
 }
+
+@test "a table of workloads shows each side's CPU time in the row of its workload" {
+        cat >tests/bench/figures/loads.toml <<'END'
+command = [{ run = 'cat build/load build/load-cpu >>"$BENCH_TURNS"' }]
+table = [{ name = "loads", kind = "workloads", heading = "Workload", optional = true }]
+row = [
+  { table = "loads", id = "load", title = "Load", unit = "ms", better = "lower", cpu_unit = "µs" },
+  { table = "loads", id = "later", title = "Later", unit = "ms", better = "lower", cpu_unit = "µs" },
+]
+END
+        printf '<!-- figures: loads -->\n<!-- end of figures -->\n' >>docs/performance.md
+        pairs load 2:4 2:6 2:8
+        pairs load-cpu 7:5 7:5 9:5
+        publish run build/bin
+        grep -Fx '| Load | 2.0 ms | Peer: 6.0 ms | DRMQ, 3.0× (2.0–4.0) | 7.0 µs | 5.0 µs |' docs/performance.md
+        grep -F '| Later | not measured |' docs/performance.md
+
+        sed -i 's/better = "lower", //' tests/bench/figures/loads.toml
+        run -1 publish check
+        [[ $output == *'"load" must say which direction is better'* ]]
+}

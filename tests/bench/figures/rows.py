@@ -2,7 +2,7 @@
 """A published row: its description in a TOML file of this folder, and its turns in the results."""
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from statistics import median
 from typing import Any
 
@@ -39,6 +39,8 @@ class Row:
     settings: str = ""
     only_drmq_syncs: bool = False
     version: str = ""  # of DRMQ; empty if the row has not been measured
+    cpu_unit: str = ""  # of the figure ID-cpu, which a table of workloads shows in the same line
+    cpu: "Row | None" = None
 
     @property
     def other(self) -> str | None:
@@ -68,7 +70,7 @@ class Row:
 
 def check_plan(plan: Json) -> None:
     """Finds mistakes in the TOML files before an hour of measuring does."""
-    required, optional = {"id", "table", "title", "unit"}, {"better", "settings", "only_drmq_syncs"}
+    required, optional = {"id", "table", "title", "unit"}, {"better", "settings", "only_drmq_syncs", "cpu_unit"}
     kinds = {table["name"]: table["kind"] for table in plan["table"]}
     for row in plan["row"]:
         name = f'The row "{row.get("id")}"'
@@ -78,12 +80,19 @@ def check_plan(plan: Json) -> None:
             raise PublishError(f'{name} names the unknown table "{row["table"]}".')
         if kinds[row["table"]] == "peers" and (row.get("better") not in ("higher", "lower") or not row.get("settings")):
             raise PublishError(f"{name} must say which direction is better, and how the peer was tuned.")
+        if kinds[row["table"]] == "workloads" and row.get("better") not in ("higher", "lower"):
+            raise PublishError(f"{name} must say which direction is better.")
     row_kinds = {row["id"]: kinds[row["table"]] for row in plan["row"]}
     for line in plan["headline"]:
-        if row_kinds.get(line["id"]) not in ("peers", "baseline"):
+        if row_kinds.get(line["id"]) not in ("peers", "workloads", "baseline"):
             raise PublishError(f'The headline "{line["id"]}" is not a row with a peer.')
         if row_kinds[line["id"]] == "baseline" and line.get("better") not in ("higher", "lower"):
             raise PublishError(f'The headline "{line["id"]}" must say which direction is better.')
+
+
+def figure_ids(plan: Json) -> set[str]:
+    """The names of the recorded figures that are published."""
+    return {row["id"] for row in plan["row"]} | {row["id"] + "-cpu" for row in plan["row"] if "cpu_unit" in row}
 
 
 def run_names(command: Json) -> dict[str, str]:
@@ -113,6 +122,8 @@ def read_rows(plan: Json, results: Json) -> list[Row]:
         sides = dict(sorted(turns.get(described["id"], {}).items(), key=lambda item: item[0] != "DRMQ"))
         row = Row(**described, turns=sides, has_peer=kinds[described["table"]] == "peers",
                   version=versions.get(described["id"], ""))
+        if row.cpu_unit:
+            row.cpu = replace(row, turns=turns.get(f"{row.id}-cpu", {}), unit=row.cpu_unit)
         counts = {len(values) for values in sides.values()}
         if len(counts) > 1:
             raise PublishError(f'The sides of the row "{row.id}" have different numbers of turns.')

@@ -23,6 +23,8 @@ def compared(row: Row) -> list[str]:
 
 
 def verdict(row: Row) -> str:
+    if not row.other:
+        return ""
     winner, factors = row.winner()
     text = f"{winner.split(' (')[0]}, {number(median(factors), 2)}×" if winner else "neither"
     return text + spread(factors)
@@ -30,7 +32,7 @@ def verdict(row: Row) -> str:
 
 def headlines(table: Json, rows: list[Row]) -> str:
     return markdown([table["heading"], "DRMQ", "Peer", "Better"],
-                    ([row.title, *compared(row), verdict(row) if row.other else ""] for row in rows))
+                    ([row.title, *compared(row), verdict(row)] for row in rows))
 
 
 def peers(table: Json, rows: list[Row]) -> str:
@@ -40,6 +42,15 @@ def peers(table: Json, rows: list[Row]) -> str:
              for row in rows)
     return (markdown([table["heading"], "DRMQ", "Peer", "Better", "Note"], lines) + "\n\n"
             + "\n".join(f"{i}. {note}" for i, note in enumerate(notes, 1)))
+
+
+def workloads(table: Json, rows: list[Row]) -> str:
+    """Both sides, which of them is better, and the CPU time of each."""
+    def cpu(row: Row) -> list[str]:
+        return [row.cpu.amount(side) for side in row.turns] if row.cpu and row.turns else ["", ""]
+
+    return markdown([table["heading"], "DRMQ", "Peer", "Better", "DRMQ's CPU", "Peer's CPU"],
+                    ([row.title, *compared(row), verdict(row), *cpu(row)] for row in rows))
 
 
 def baseline(table: Json, rows: list[Row]) -> str:
@@ -91,7 +102,7 @@ def with_versions(kind: Callable[[Json, list[Row]], str], table: Json, rows: lis
 
 def regions(plan: Json, results: Json, rows: list[Row]) -> dict[str, str]:
     """Returns the text of each generated region of the pages, by its name."""
-    kinds = {kind.__name__: kind for kind in (peers, baseline, columns)}
+    kinds = {kind.__name__: kind for kind in (peers, workloads, baseline, columns)}
     by_id = {row.id: row for row in rows}
     headline_rows = [replace(by_id[line["id"]], title=line["title"], better=by_id[line["id"]].better or line["better"])
                      for line in plan["headline"]]

@@ -8,14 +8,13 @@ value_bytes=500 # as in PeerBench.java
 backlog_messages=$((messages * 4 / 15))
 live_rate=10000
 few_rounds=$(((rounds + 1) / 2))
-default_buffers=(send.buffer.bytes=131072 receive.buffer.bytes=65536)
 
 # ---- Helpers, which apply to $topic on the server of $side, and to $partitions of each of $topics topics ----
 
 side_server() { if [ "$side" = drmq ]; then echo "drmq-$nodes"; else echo "$side-1"; fi; }
 side_address() { server_address "$(side_server)"; }
 tool() { "$(side_program "$1")" -b "$(side_address)" --timeout 2min "${@:2}"; }
-keyed() { client "$1" "$(side_address)" "$topic" "partitions=$partitions" "topics=${topics:-1}" "${@:2}"; }
+keyed() { client "$1" "$(side_address)" "$topic" "partitions=$partitions" "topics=${topics:-1}" buffers=default "${@:2}"; }
 evict() { machine evict "$work/servers/$(side_server)"; }
 
 # metric NAME prints the sum over all series and nodes. It is 0 if the build lacks the metric.
@@ -77,7 +76,7 @@ wait_sorted() {
         done
 }
 
-drain() { keyed drain consumers=1 percent=100 seconds=20 "${default_buffers[@]}" "$@"; } # [NAME=VALUE]...
+drain() { keyed drain consumers=1 percent=100 seconds=20 "$@"; } # [NAME=VALUE]...
 
 # These two print MB/s. The first adds the server's CPU seconds per GB.
 memory_turn() { # [NAME=VALUE]...
@@ -96,13 +95,8 @@ single_turn() { # PERCENT
         calc "$disk_bytes / ${result[0]}"
 }
 
-# Prints the median, the p99, and the server's CPU time per message.
-live_turn() {
-        local count=$((3 * duration * live_rate))
-
-        metered keyed follow "count=$count" "rate=$live_rate" consumers=4 "${default_buffers[@]}"
-        echo "${result[*]} $(calc "$cpu_usec / $count")"
-}
+# live_turn SECONDS prints the median and the p99.
+live_turn() { keyed follow "count=$(($1 * duration * live_rate))" "rate=$live_rate" consumers=4; }
 
 # ---- Against Kafka ----
 
@@ -115,19 +109,28 @@ use_backlog_servers() {
         use client-1 drmq-1 kafka-1
 }
 
-# use_backlog COUNT leaves that many messages on both sides. The rows that follow each other share them. Nothing is timed
-# meanwhile, so the cleaner need not pause.
-use_backlog() {
+# fill_both COMMAND... runs it for both sides, and waits until DRMQ has sorted the messages. Nothing is timed meanwhile, so the
+# cleaner need not pause.
+fill_both() {
         local side
 
-        use_backlog_servers
-        use_warm_kafka
         side=drmq tool drmqctl config set log.clean_rate off >/dev/null
-        for side in drmq kafka; do scatter "$1" >/dev/null; done
+        for side in drmq kafka; do "$@" >/dev/null; done
         for side in drmq ${other_build:+kafka}; do wait_sorted; done
         side=drmq tool drmqctl config unset log.clean_rate >/dev/null
         sync -f "$work"
         note "$SECONDS s: the backlog is ready"
+}
+
+# use_backlog COUNT leaves that many messages on both sides. The rows that follow each other share them.
+use_backlog() {
+        use_backlog_servers
+        use_warm_kafka
+        fill_both scatter "$1"
+
+        # The first such row also warms up the code that reads.
+        [ -e "$work/servers/kafka-1/has-read" ] || side=kafka warmup=$((warmup / 8)) warm_up memory_turn
+        touch "$work/servers/kafka-1/has-read"
 }
 
 # compare_reads PEER NAME TURN... begins with a turn that brings the backlog into memory.
@@ -137,54 +140,6 @@ compare_reads() {
         for side in "$1" drmq; do measure warm-up "${@:3}" >/dev/null; done
         take_turns "$@"
 }
-
-written_metrics=(bytes_produced_total log_written_bytes_total log_zeroed_bytes_total journal_written_bytes_total)
-written_counters() {
-        local side name
-
-        for side in kafka drmq; do side_usage | cut -d ' ' -f 3; done
-        for name in "${written_metrics[@]}"; do metric "$name"; done
-}
-
-# Zeroes, indexes and checkpoints are written in bursts, so the bytes are those of all turns together.
-row_backlog-live() {
-        local topic=live partitions=100 pages_for=peer name=Kafka figure_names=(-p50 -p99 -cpu) side kafka all batches log zeroes journal
-        local live_rate=4000 # at the full rate, the Java clients alone can fill two cores
-
-        use_backlog_servers
-        touch "$work/servers/kafka-1/warm"
-        for side in kafka drmq; do ensure_topic; done
-        side=kafka warm_up live_turn
-        is_steady || name+=" (not steady)"
-        # DRMQ keeps its commit journal through the other side's turns only if it has seen such a pause.
-        for side in drmq kafka drmq; do measure warm-up live_turn >/dev/null; done
-
-        written_counters >"$work/written"
-        take_turns kafka "$name" live_turn
-        read -r kafka all batches log zeroes journal < <(written_counters | paste "$work/written" - |
-                awk -v n=$((rounds * 3 * duration * live_rate * value_bytes)) '{ print ($2 - $1) / n }' | xargs)
-        report_figure "$row-written" DRMQ "$all"
-        report_figure "$row-written" "$(peer_name Kafka)" "$kafka"
-        report_figure "$row-batches" DRMQ "$batches"
-        report_figure "$row-framing" DRMQ "$(calc "$log - $batches")"
-        report_figure "$row-journal" DRMQ "$journal"
-        report_figure "$row-zeroes" DRMQ "$zeroes"
-        report_figure "$row-rest" DRMQ "$(calc "$all - $log - $journal - $zeroes")"
-}
-
-compare_backlogs() { # PARTITIONS
-        local topic=keyed$1 partitions=$1 figure_names=(-memory -cpu)
-
-        use_backlog "$backlog_messages"
-        # The first such row also warms up the code that reads.
-        [ -e "$work/servers/kafka-1/has-read" ] || side=kafka warmup=$((warmup / 8)) warm_up memory_turn
-        touch "$work/servers/kafka-1/has-read"
-        compare_reads kafka Kafka memory_turn
-        figure_names=(-disk)
-        take_turns kafka Kafka disk_turn
-}
-row_backlog-12() { compare_backlogs 12; }
-row_backlog-100() { compare_backlogs 100; }
 
 row_backlog-topics() {
         local topic=single topics=100 partitions=1 figure_names=('' -cpu)
@@ -215,9 +170,9 @@ row_backlog-sort() {
         use_backlog_servers
         count=$(scatter $((5 * backlog_messages)))
         topic=live ensure_topic
-        topic=live live_turn >/dev/null
+        topic=live live_turn 3 >/dev/null
         sorted=$(metric cleaner_read_bytes_total)
-        read -ra figures < <(topic=live duration=$((2 * duration)) live_turn)
+        read -ra figures < <(topic=live live_turn 6)
         if is_sorted || [ "$(metric cleaner_read_bytes_total)" = "$sorted" ]; then
                 note "the node has not been sorting throughout the live traffic, so its p99 is not recorded"
         else

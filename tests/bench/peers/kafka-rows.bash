@@ -175,7 +175,7 @@ pause_turn() {
         ask leader >/dev/null
 }
 
-restart() { if [ "$side" = kafka ]; then kafka_spawn "$1"; else cluster_node_start "$1"; fi; }
+restart() { if [[ $side == kafka && -z $other_build ]]; then kafka_spawn "$1"; else cluster_node_start "$1"; fi; }
 
 # The process is frozen, and the packets to and from its port are dropped, so that nothing closes or refuses a connection.
 vanish() {

@@ -78,18 +78,29 @@ compare() {
         take_turns "$1" "$name" "${@:3}"
 }
 
-# take_turns PEER NAME TURN... measures the pairs, in which the sides alternate in going first. Only a complete row is recorded.
+# take_turns PEER NAME TURN... measures the pairs. Only a complete row is recorded.
 take_turns() {
+        measure_pairs "$1" "${@:3}"
+        report_pairs "$2"
+}
+
+# measure_pairs PEER TURN... The sides alternate in going first.
+measure_pairs() {
         local sides=(drmq "$1") round i side
 
         rm -f "$work"/turns-[01]
         for ((round = 1; round <= rounds; round++)); do
                 for i in $((round % 2)) $((1 - round % 2)); do
-                        side=${sides[i]} measure "pair $round" "${@:3}" >>"$work/turns-$i"
+                        side=${sides[i]} measure "pair $round" "${@:2}" >>"$work/turns-$i"
                 done
         done
+}
+
+report_pairs() { # NAME
+        local i
+
         for ((i = 2; i <= $(head -n 1 "$work/turns-0" | wc -w); i++)); do
-                report "$row${figure_names[i - 2]}" "$(peer_name "$2")" "$i"
+                report "$row${figure_names[i - 2]}" "$(peer_name "$1")" "$i"
         done
 }
 
@@ -121,7 +132,7 @@ use() {
         close_clients
         servers_keep "$@"
         # Two builds are compared on new nodes, so that both have the same past.
-        if [[ -n $other_build && $row != backlog-* ]]; then servers_keep client-1; fi
+        if [[ -n $other_build && $row != backlog-* && $row != everyday-* ]]; then servers_keep client-1; fi
         for name; do
                 server_start "$name"
                 [ ! -e "$server/topics" ] || "delete_topics_${name%-*}" "$name"
