@@ -45,6 +45,7 @@ warm_up_everyday() {
 
         touch "$work/servers/kafka-1/"{warm,warm-everyday}
         warm_up_round >/dev/null
+        close_clients
         server_stop drmq-1
         side=kafka
         while ((SECONDS < end)); do measure "first warm-up" warm_up_round >/dev/null; done
@@ -174,7 +175,12 @@ row_everyday-send-keyed() {
 
 # ---- Reading. A turn from memory adds nothing to the page cache. ----
 
-compare_readers() { figure_names=('' -cpu) pages_for=neither compare_everyday memory_turn "$@"; } # [NAME=VALUE]...
+compare_readers() { # [NAME=VALUE]...
+        local figure_names=('' -cpu) pages_for=neither
+
+        compare_everyday memory_turn "$@"
+}
+
 use_keyed() { use_filled keyed flood "${keyed_flood[@]}" "count=$1"; } # COUNT
 
 row_everyday-read-large() {
