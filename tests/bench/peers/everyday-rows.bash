@@ -19,9 +19,10 @@ follow_turn() {
         echo "${result[*]} $(calc "$cpu_usec / $count / $1")"
 }
 
-# flood_turn COUNT SIZE [NAME=VALUE]... prints MB/s.
+# flood_turn COUNT SIZE [NAME=VALUE]... prints MB/s. DRMQ's sorting afterwards must not take CPU time from Kafka's turn.
 flood_turn() {
         metered keyed flood "count=$1" "size=$2" "${@:3}"
+        [[ $side != drmq && -z $other_build ]] || wait_sorted
         echo "$(calc "$1 * $2 / ${result[0]} / 1e6") $(calc "$cpu_usec * 1000 / $1 / $2")"
 }
 
@@ -164,13 +165,13 @@ compare_floods() { bulk_mib=$(($2 * $3 * 5 / 4 / 2 ** 20 + 1)) bulk compare_send
 
 row_everyday-send-each() { pages_for=neither compare_sends 24 await_turn; }
 row_everyday-send-large() { compare_floods 24 "$large_messages" "$large_bytes" producers=4; }
-row_everyday-send-unkeyed() { compare_floods 24 $((backlog_messages / 4)) "$value_bytes"; }
+row_everyday-send-unkeyed() { compare_floods 24 $((backlog_messages / 2)) "$value_bytes"; }
 row_everyday-send-zstd() {
-        used_mib=32 compare_sends 24 flood_turn $((backlog_messages / 8)) "$value_bytes" "${keyed_flood[@]}" compression.type=zstd
+        used_mib=64 compare_sends 24 flood_turn $((backlog_messages / 4)) "$value_bytes" "${keyed_flood[@]}" compression.type=zstd
 }
 row_everyday-send-keyed() {
-        patience=100 compare_floods 100 $((backlog_messages / 4)) "$value_bytes" "${keyed_flood[@]}"
-        report_written $((backlog_messages * value_bytes / 4))
+        patience=100 compare_floods 100 $((backlog_messages / 2)) "$value_bytes" "${keyed_flood[@]}"
+        report_written $((backlog_messages * value_bytes / 2))
 }
 
 # ---- Reading. A turn from memory adds nothing to the page cache. ----
@@ -222,7 +223,7 @@ row_everyday-seek() {
 row_everyday-read-singles() {
         local topic=singles24 partitions=24
 
-        use_filled scatter $((backlog_messages / 4))
+        use_filled scatter $((backlog_messages / 2))
         compare_readers
 }
 
