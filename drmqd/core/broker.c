@@ -75,7 +75,7 @@
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/transactions/transactions.h"
 #include "log/journal/journal.h"
-#include "log/row-cache.h"
+#include "log/read/row-cache.h"
 #include "log/segments/buffers.h"
 #include "log/recovery.h"
 

@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <sys/file.h>
 #include <sys/random.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
@@ -318,6 +319,20 @@ static int posix_write_back(struct io_file *file, uint64_t from_pos, uint64_t to
                                                                                            : -EIO;
 }
 
+static void posix_prefetch(struct io_file *file, uint64_t pos, size_t n) {
+        _cleanup_(fd_loan_done) struct fd_loan loan =
+                cached_fd_borrow(file_of(file)->fd, FD_USE_READ);
+
+        (void) posix_fadvise(loan.fd, (off_t) pos, (off_t) n, POSIX_FADV_WILLNEED);
+}
+
+static uint64_t posix_disk_bytes(_unused_ struct io *io) {
+        struct rusage usage = {};
+
+        (void) getrusage(RUSAGE_THREAD, &usage);
+        return (uint64_t) usage.ru_inblock * 512;
+}
+
 static int posix_truncate(struct io_file *file, uint64_t size) {
         _cleanup_(fd_loan_done) struct fd_loan loan =
                 cached_fd_borrow(file_of(file)->fd, FD_USE_WRITE);
@@ -585,6 +600,8 @@ static const struct io_ops base_ops = {
         .pwrite = posix_pwrite,
         .fdatasync = posix_fdatasync,
         .write_back = posix_write_back,
+        .prefetch = posix_prefetch,
+        .disk_bytes = posix_disk_bytes,
         .truncate = posix_truncate,
         .allocate = posix_allocate,
         .size = posix_size,

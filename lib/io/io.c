@@ -19,6 +19,10 @@ usec_t io_cpu_usec(struct io *io) {
         return io->ops->cpu_usec ? io->ops->cpu_usec(io) : 0;
 }
 
+uint64_t io_disk_bytes(struct io *io) {
+        return io->ops->disk_bytes ? io->ops->disk_bytes(io) : 0;
+}
+
 void io_random(struct io *io, void *p, size_t n) {
         io->ops->random(io, p, n);
 }
@@ -130,6 +134,11 @@ int io_truncate(struct io_file *f, uint64_t size) {
 int io_allocate(struct io_file *f, uint64_t from_pos, uint64_t to_pos) {
         assert(from_pos < to_pos);
         return f->io->ops->allocate(f, from_pos, to_pos);
+}
+
+void io_prefetch(struct io_file *f, uint64_t pos, size_t n) {
+        if (f->io->ops->prefetch && n > 0)
+                f->io->ops->prefetch(f, pos, n);
 }
 
 int io_write_back(struct io_file *f, uint64_t from_pos, uint64_t to_pos) {

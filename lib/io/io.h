@@ -163,12 +163,14 @@ struct io_stream {
 /* The packets with data that a connection has sent, and those of them that the network has lost. */
 struct io_segments {
         uint64_t n_sent, n_lost;
+        usec_t rtt_usec; /* the shortest round trip; 0: not known */
 };
 
 struct io_ops {
         usec_t (*now)(struct io *io);
         int64_t (*wall_ms)(struct io *io);
-        usec_t (*cpu_usec)(struct io *io); /* may be NULL: work takes no time */
+        usec_t (*cpu_usec)(struct io *io);     /* may be NULL: work takes no time */
+        uint64_t (*disk_bytes)(struct io *io); /* may be NULL: everything is cached */
         void (*random)(struct io *io, void *p, size_t n);
         /* Returns the TZif file of a valid zone name; free it with mem_free(). */
         int (*read_zone)(struct io *io, const char *name, char **ret, size_t *ret_n);
@@ -194,6 +196,7 @@ struct io_ops {
         int (*sync_dir)(struct io *io, const char *path);
         int (*space)(struct io *io, const char *path, uint64_t *ret_free, uint64_t *ret_total);
         int (*write_back)(struct io_file *f, uint64_t from_pos, uint64_t to_pos); /* may be NULL */
+        void (*prefetch)(struct io_file *f, uint64_t pos, size_t n);              /* may be NULL */
         /* These three may be NULL: sectors have 512 bytes, and files are overwritten in place. */
         uint32_t (*sector_size)(struct io_file *f);
         int (*disable_cow)(struct io *io, const char *path);
@@ -234,6 +237,8 @@ struct io {
 usec_t io_now(struct io *io);      /* monotonic */
 int64_t io_wall_ms(struct io *io); /* wall clock, milliseconds since 1970; may jump */
 usec_t io_cpu_usec(struct io *io); /* the CPU time that the calling thread has used */
+/* The bytes that the calling thread has read from a disk, as opposed to the page cache. */
+uint64_t io_disk_bytes(struct io *io);
 void io_random(struct io *io, void *p, size_t n);
 uint64_t io_random_u64(struct io *io);
 /* Loads a time zone such as "Europe/Berlin" (base/zone.h). It reads one small file, which C3 permits on the
@@ -262,6 +267,8 @@ int io_fdatasync(struct io_file *f);
 /* Waits until the device has received what was written to this range, without making it durable.
  * Background writes use it to keep the device's queue short. An error counts as a failed sync. */
 int io_write_back(struct io_file *f, uint64_t from_pos, uint64_t to_pos);
+/* A hint that starts to load a range into the page cache, and does not wait for it. */
+void io_prefetch(struct io_file *f, uint64_t pos, size_t n);
 /* Like io_pwrite(), for background work: each small piece is written back before the next, so that neither
  * this write nor its later sync delays the syncs of other files for long. */
 int io_pwrite_paced(struct io_file *f, const void *p, size_t n, uint64_t pos);

@@ -3,7 +3,7 @@
 
 /*
  * Where the partitions end in the oldest segments of a log: what retention must know before those
- * segments go. Made on the loop, run in a job, freed on the loop, as readers are (log/reader.h): it
+ * segments go. Made on the loop, run in a job, freed on the loop, as readers are (log/read/reader.h): it
  * holds the segments.
  *
  * It reads index files, whole and verified, and makes them anew from their segments where they are

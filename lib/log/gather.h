@@ -2,53 +2,36 @@
 #pragma once
 
 /*
- * Reads batches whose places are known, for several partitions in one pass over their file. The places come from
- * the row cache (log/row-cache.h) or from the rows of a pack. Private to lib/log.
- *
- *  G1  A batch is returned only if its own checksum is right, and its first bytes match the checksum in its place.
- *  G2  The batches of a plan are consecutive, and the first one holds the wanted offset.
- *  G3  A plan ends before the first batch that cannot be returned, without an error. If it is empty then, the caller
- *      reads in the ordinary way, which reports the corruption.
+ * Copies many batches of a segment or a pack to their own places in memory, in one pass over the file. Private to lib/log.
  */
 
-#include "log/reader.h"
+#include "io/io.h"
 #include "log/segments/buffers.h"
 
-struct batch_place {
-        uint32_t pos;
-        uint32_t head_crc; /* as in struct pack_row */
+/* Reading across a gap of this size costs about as much as another system call. */
+#define GATHER_GAP_BYTES ((size_t) 8192)
+
+struct gather_piece {
+        uint32_t pos, n_bytes;
+        uint8_t *to;
 };
 
-/* The batches to read for one partition. Zero-initialize it, and set the first three fields. */
-struct read_plan {
-        uint64_t offset, limit_offset;
-        size_t max_bytes; /* of memory */
-
-        struct log_read_slice
-                *slices; /* until they have been gathered, their batches have only a size */
-        struct batch_place *places;
-        size_t n, n_slices_allocated, n_places_allocated;
-        size_t n_bytes;         /* of the batches */
-        size_t n_trimmed_bytes; /* given up, but still counted, so that a full response stays full */
-        struct buf *buf;        /* holds the batches, one after the other */
-        uint64_t next_offset;   /* after the last batch that has been gathered */
-};
-
-/* Returns false if the plan needs no further batch, or if there is no memory. */
-bool read_plan_add(struct read_plan *p,
-                   const struct log_read_slice *slice,
-                   struct batch_place place);
-size_t read_plan_memory(const struct read_plan *p);
-/* Empties the plan, and keeps its first three fields. */
-void read_plan_clear(struct read_plan *p);
-
-struct gather_source {
+struct gather {
         struct io_file *file;
         unsigned read_flags;
         struct log_buffer_view *recent; /* consulted before the file; may be NULL */
         uint64_t segment;               /* its first index, for @recent */
+        size_t gap_bytes;               /* the widest gap that is read */
+        /* May be NULL. It is called for each piece while that is in the processor's cache. */
+        void (*on_loaded)(const struct gather_piece *piece);
+
+        struct gather_piece *pieces; /* borrows; sorted by gather_sort() */
+        size_t n_pieces, n_loaded;
         uint64_t n_bytes_read;
 };
 
-/* Reads the batches of @n plans, none of which is empty. Returns 0, or -EAGAIN or -ENOMEM if it has read none. */
-int gather(struct gather_source *source, struct read_plan **plans, size_t n);
+/* Sorts by position. Return: 0; -ENOMEM. */
+int gather_sort(struct gather_piece *pieces, size_t n);
+/* Loads the next pieces, until it has read about @max_bytes. It stops at unreadable bytes, because a disk may take
+ * seconds for each failure. Return: 0; -EAGAIN; -EIO; -ENOMEM. */
+int gather_load(struct gather *g, uint64_t max_bytes);

@@ -35,7 +35,7 @@
 #include "base/macro.h"
 #include "io/io.h"
 #include "log/format.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 
 #define INCOMING_NAME "incoming"
 /* In incoming/: the sender's manifest, from which incoming_build_store() makes the receiver's. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What is not known to be committed, as Raft needs it at a start: terms and memberships. */
 #include "base/alloc.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/shard-log-internal.h"
 
 struct log_tail *log_tail_free(struct log_tail *t) {

@@ -20,7 +20,7 @@
 #include "log/journal/journal.h"
 #include "log/segments/buffers.h"
 #include "log/segments/index.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/segments/segment.h"
 #include "log/shard-log.h"
 

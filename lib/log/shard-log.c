@@ -11,7 +11,7 @@
 #include "base/messages.h"
 #include "log/segments/appender.h"
 #include "log/intent.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/recovery.h"
 #include "log/shard-log-internal.h"
 #include "log/store/store.h"

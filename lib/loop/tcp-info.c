@@ -18,5 +18,6 @@ struct io_segments socket_segments(int fd) {
                 .n_sent = info.tcpi_data_segs_out,
                 .n_lost = info.tcpi_total_retrans -
                           MIN(info.tcpi_total_retrans, info.tcpi_dsack_dups),
+                .rtt_usec = info.tcpi_min_rtt,
         };
 }

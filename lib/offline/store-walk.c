@@ -12,7 +12,7 @@
 #include "base/radix.h"
 #include "log/segments/cursor.h"
 #include "log/segments/segment.h"
-#include "log/store/pack-gather.h"
+#include "log/store/preload.h"
 #include "state/state.h"
 
 /* With 1,000 partitions in a sorted pack, each read still has several pages. */
@@ -124,7 +124,7 @@ struct source {
         struct pack_row *rows;
         size_t n_rows, n_rows_allocated, next_row;
         bool has_lost_range;
-        struct pack_gather gather;
+        struct preload preload;
         size_t n_gathered; /* rows */
 };
 
@@ -141,7 +141,7 @@ struct store_walk {
 static void close_sources(struct store_walk *w) {
         for (struct source *x = w->sources; x < w->sources + PACK_SLOTS; x++) {
                 pack_cursor_done(&x->cursor);
-                pack_gather_reset(&x->gather);
+                preload_reset(&x->preload);
                 mem_free(x->rows);
                 *x = (struct source){};
         }
@@ -367,7 +367,7 @@ static int next_stretch(struct store_walk *w) {
                 const struct pack *p = w->store->packs[i];
 
                 w->current = w->sources + (i - first);
-                w->current->gather.max_bytes = GATHER_BYTES * p->info.data_bytes / n_bytes;
+                w->current->preload.max_bytes = GATHER_BYTES * p->info.data_bytes / n_bytes;
                 r = load_rows(w, p);
                 if (r >= 0 && w->current->has_lost_range)
                         r = restart_if_replaced(w);
@@ -388,12 +388,12 @@ static struct source *next_source(struct store_walk *w) {
 
 /* Loads the batches of the rows from position @at on, as far as they fit. */
 static void gather_rows(struct source *x, size_t at, uint64_t to_index) {
-        pack_gather_reset(&x->gather);
+        preload_reset(&x->preload);
         while (at < x->n_rows && x->rows[at].index <= to_index &&
-               pack_gather_add(&x->gather, x->rows + at))
+               preload_add(&x->preload, x->rows + at))
                 at++;
         x->n_gathered = at;
-        while (pack_gather_load(&x->gather, &x->cursor))
+        while (preload_load(&x->preload, &x->cursor))
                 ;
 }
 
@@ -419,7 +419,7 @@ int store_walk_next(struct store_walk *w, struct store_item *ret) {
 
                 if (x->next_row > x->n_gathered)
                         gather_rows(x, x->next_row - 1, w->config.to_index);
-                r = pack_gather_batch(&x->gather, &x->cursor, row, &batch);
+                r = preload_batch(&x->preload, &x->cursor, row, &batch);
                 if (r == -EBADMSG)
                         r = restart_if_replaced(w);
                 if (r < 0)

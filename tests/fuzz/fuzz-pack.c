@@ -9,7 +9,7 @@
 
 #include "base/crc32c.h"
 #include "batch/batch.h"
-#include "log/store/store.h"
+#include "log/read/store-read.h"
 #include "tests/fuzz/memory-file.h"
 
 #define SHARD 1u
@@ -39,7 +39,7 @@ static void fix_pack(uint8_t *p, size_t n) {
 
 static void read_store(struct io *io, const struct store *s, uint64_t id, uint64_t key) {
         for (enum pack_key what = PACK_KEY_OFFSET; what <= PACK_KEY_TIMESTAMP; what++) {
-                _cleanup_(store_result_done) struct store_result result = { 0 };
+                _cleanup_(read_result_done) struct read_result result = { 0 };
                 const struct store_query q = { id, what, key, UINT64_MAX, 4096, false, NULL };
                 const int r = store_read(io, s, &q, &result);
                 uint64_t next = key;

@@ -5,7 +5,7 @@
 #include "base/crc32c.h"
 #include "base/logging.h"
 #include "batch/batch-format.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "tests/lib/test.h"
 
 #define ENTRY_MAX (ENTRY_BYTES_MAX + 4096u)

@@ -12,7 +12,7 @@ static int read_extent(struct broker *b,
                        const struct shard *s,
                        const struct cold_extent *e,
                        const struct store_query *q,
-                       struct store_result *result) {
+                       struct read_result *result) {
         const struct cold_object *o = e->object;
         const struct pack_extent extent = cold_extent_to_pack(e);
         const uint64_t rows_pos = o->info.data_bytes;
@@ -51,7 +51,7 @@ int cold_read_extent(struct broker *b,
                      const struct shard *s,
                      const struct cold_extent *e,
                      const struct store_query *q,
-                     struct store_result *result) {
+                     struct read_result *result) {
         struct store_query part = *q;
 
         part.limit_offset = MIN(q->limit_offset, e->next_offset);
@@ -62,7 +62,7 @@ int cold_read_extent(struct broker *b,
 int cold_read(struct broker *b,
               const struct shard *s,
               const struct store_query *q,
-              struct store_result *result) {
+              struct read_result *result) {
         const struct partition *p = state_partition(s->state, q->partition_id);
         const uint64_t evicted_offset =
                 store_evicted_offset(shard_log_store(s->log), q->partition_id);
@@ -102,7 +102,7 @@ struct filling {
         const struct shard *shard;
 };
 
-static int fill(void *userdata, const struct store_query *q, struct store_result *result) {
+static int fill(void *userdata, const struct store_query *q, struct read_result *result) {
         const struct filling *f = userdata;
 
         return cold_read(f->broker, f->shard, q, result);

@@ -15,20 +15,20 @@
 
 #include "drmqd/core/cold/cache.h"
 #include "drmqd/core/node/core.h"
-#include "log/store/store.h"
+#include "log/read/store-read.h"
 
 /* Like store_read(), for a query that store_query_is_evicted(). A read by offset ends with its extent.
  * Return: 1; 0 a search by time has no match among the evicted messages; I1; I2; -ENOMEM. */
 int cold_read(struct broker *b,
               const struct shard *s,
               const struct store_query *q,
-              struct store_result *result);
+              struct read_result *result);
 /* Like cold_read(), within one extent, whether or not its messages are evicted. */
 int cold_read_extent(struct broker *b,
                      const struct shard *s,
                      const struct cold_extent *e,
                      const struct store_query *q,
-                     struct store_result *result);
+                     struct read_result *result);
 /* Supplies a new read with its evicted messages. Return: as log_read_fill(). */
 int cold_fill(struct broker *b, const struct shard *s, struct log_read *read);
 

@@ -108,7 +108,7 @@ static const struct cold_extent *extent_of(const struct shard *s, const struct c
 }
 
 static void recheck_first(struct cold_sampler *x) {
-        _cleanup_(store_result_done) struct store_result result = {};
+        _cleanup_(read_result_done) struct read_result result = {};
         struct broker *b = x->broker;
         struct cold_finding f = x->findings[0];
         const struct shard *s = broker_find_shard(b, f.shard);
@@ -175,7 +175,7 @@ static void begin_object(struct cold_sampler *x, const struct cold_object *o) {
 
 /* Verifies the next batches. Return: 1 more is left; 0 the object is done; errors of cold_read(). */
 static int sample_step(struct cold_sampler *x, const struct shard *s, const struct cold_object *o) {
-        _cleanup_(store_result_done) struct store_result result = {};
+        _cleanup_(read_result_done) struct read_result result = {};
         const struct cold_extent *e = o->extents + x->extent;
         const struct store_query q = { .partition_id = e->partition_id,
                                        .key = MAX(x->offset, e->first_offset),
@@ -186,7 +186,7 @@ static int sample_step(struct cold_sampler *x, const struct shard *s, const stru
         if (r < 0 && r != -EBADMSG)
                 return r;
 
-        x->offset = r > 0 ? store_result_next_offset(&result) : result.next_good_offset;
+        x->offset = r > 0 ? result.next_offset : result.next_good_offset;
         x->n_bytes += result.n_bytes_read;
         if (x->offset <= q.key || x->offset >= e->next_offset) {
                 x->extent++;

@@ -10,7 +10,7 @@
  */
 
 #include "drmqd/core/node/core.h"
-#include "log/store/store.h"
+#include "log/read/store-read.h"
 
 #define COLD_FINDINGS_MAX 64u
 

@@ -94,6 +94,7 @@ struct request {
         bool is_hurried;   /* a long poll responds without waiting */
         bool is_uncounted; /* it does not count against the limit of its link */
         bool is_local;     /* the node itself has asked, and waits for the response */
+        bool is_kafka;     /* it translates a Kafka request of its connection */
         request_send_t send;
         /* A probe comes from a monitoring system. It is served while the node starts or stops, and
          * does not appear in the metrics that it reads. */

@@ -11,7 +11,7 @@ int envelopes_open(struct log_read *read, const char *group) {
                 struct envelope e;
                 struct slice inner;
 
-                if (!envelope_parse(slices[i].batch, &e))
+                if (slices[i].is_plain || !envelope_parse(slices[i].batch, &e))
                         continue;
                 if (!group || !envelope_is_for(&e, group)) {
                         if (log_read_hide(read, i) < 0)

@@ -6,7 +6,7 @@
 
 #include "batch/builder.h"
 #include "drmqd/core/shard/shard.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "state/groups/dead-letter.h"
 #include "state/groups/leases/failures.h"
 

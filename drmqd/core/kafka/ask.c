@@ -124,6 +124,7 @@ ask_local(struct reply *reply, const struct kafka_ask *ask, const struct node_re
         r = node_call_start_as(reply->conn, &reply->request, q);
         if (!r)
                 return;
+        r->is_kafka = true;
         if (ask->batches && take_batches(reply->call, ask, r) < 0) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;

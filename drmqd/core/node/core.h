@@ -153,7 +153,7 @@ struct broker {
         size_t waiting_job_bytes;    /* what they have charged */
         unsigned n_fetch_jobs;
         struct list all_queries;         /* offsets.c */
-        struct timestamps *timestamps;   /* timestamps.c */
+        struct timestamps *timestamps;   /* timestamp-spans.c */
         struct start_notes *start_notes; /* group-starts.c */
         struct list openings;            /* produce-open.c */
         struct send_queue *send_queues;  /* service/send-queue.h */

@@ -13,7 +13,7 @@
 #include "base/text/format.h"
 #include "drmqd/core/report/report-tasks.h"
 #include "log/journal/journal.h"
-#include "log/row-cache.h"
+#include "log/read/row-cache.h"
 #include "log/segments/buffers.h"
 #include "drmqd/core/backup/snapshot.h"
 #include "drmqd/core/cluster/splitter.h"

@@ -10,7 +10,7 @@
  *      that the cleaner has rewritten is soon read again.
  */
 
-#include "log/reader.h"
+#include "log/read/reader.h"
 
 #define EXCERPTS_BATCH_BYTES_MIN 4096u /* smaller batches are sent whole */
 #define EXCERPTS_BYTES_MAX ((size_t) 16 << 20)

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* A fetch while it is under way: for fetch.c, which leads it through its stages, and fetch-member.c, which
- * says what a member of groups reads. */
+/* A fetch while it is under way, for fetch.c and the files beside it. */
 
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/service/fetch-receive.h"
 #include "drmqd/core/service/fetch-round.h"
 #include "drmqd/core/service/fetch-session.h"
 #include "drmqd/core/service/service.h"
+
+struct group_want;
 
 enum fetch_stage {
         FETCH_WAITING_TURN,   /* in conn.fetches */
@@ -57,6 +58,7 @@ struct fetch {
         bool is_receive;    /* the member is the holder of a receiver */
         struct receive_outcome receive;
         bool accepts_excerpts, wants_ids;
+        bool is_kafka; /* a Kafka consumer's fetch, which accepts runs (log/read/result.h) */
         bool is_uncommitted;
         bool with_envelopes;
         enum fetch_stage stage;
@@ -104,13 +106,63 @@ fetch_error_init(Drmq__Proto__Error *e, const struct fetch *f, const struct fetc
         }
 }
 
+/* Returns the item that has place @i in the request (I5 of fetch.c). */
+static inline struct fetch_item *fetch_requested_item(const struct fetch *f, size_t i) {
+        return f->items + (i < f->n_rotated ? f->n_items + i : i) - f->n_rotated;
+}
+
+/* Whether a member's item has the same partition and group as the previous one. */
+static inline bool fetch_item_is_further_run(const struct fetch *f, const struct fetch_item *item) {
+        return f->member != 0 && item > f->items && item[-1].partition_id == item->partition_id &&
+               item[-1].group_id == item->group_id;
+}
+
+/* ---- Stages (fetch.c) ---- */
+
 /* Creates a fetch of @n items. Returns NULL if it has failed the request. */
 struct fetch *
 fetch_new(struct request *r, size_t n, uint32_t max_bytes, struct fetch_session *session);
-/* The fetch reads no further item once it holds this much. */
-size_t fetch_bytes_max(const struct fetch *f);
 /* Call it once the items are filled in. */
 void fetch_begin(struct fetch *f, uint32_t wait_ms);
+void fetch_try(struct fetch *f);
+void fetch_end_turn(struct fetch *f);
+void fetch_free(struct fetch *f);
+/* Starts the jobs of broker.waiting_jobs that the limits allow. */
+void fetch_submit_jobs(struct broker *b);
+size_t fetch_member_n_runs(
+        struct broker *b, uint64_t member, const struct group_want *want, size_t n, size_t n_runs);
+
+/* ---- Reading (fetch-read.c) ---- */
+
+/* Reads items until there is enough, and then responds or parks. It returns early if it needs a job. */
+void fetch_read(struct fetch *f);
+/* Makes the first item the current one, and forgets what the previous pass has noted. */
+void fetch_rewind(struct fetch *f);
+/* The fetch reads no further item once it holds this much. */
+size_t fetch_bytes_max(const struct fetch *f);
+/* Returns where an earlier fetch has ended before that offset, or NULL. */
+const struct log_position *
+fetch_hint(const struct broker *b, uint64_t partition_id, uint64_t offset);
+int fetch_job_run(struct io_job *job);
+void fetch_job_done(struct io_job *job, int r);
+void fetch_on_overdue(struct io_timer *t, void *userdata);
+
+/* ---- Parking (fetch-wait.c) ---- */
+
+void fetch_park(struct fetch *f);
+uint64_t fetch_appended_bytes(const struct fetch *f);
+bool fetch_falls_short(struct fetch *f);
+bool fetch_lacks_bytes(const struct fetch *f);
+void fetch_on_timeout(struct io_timer *t, void *userdata);
+void fetch_on_pending(struct fetch *f);
+
+/* ---- Responses (fetch-answer.c). Each of these frees the fetch. ---- */
+
+void fetch_answer(struct fetch *f);
+/* The node is out of memory. */
+void fetch_fail(struct fetch *f);
+/* The node is stopping. */
+void fetch_refuse(struct fetch *f);
 
 /* ---- Of receives (fetch-receive.c), whose leases have one message each ---- */
 
@@ -125,8 +177,6 @@ void fetch_receive_return(struct fetch *f, bool is_all);
 enum drmq_error fetch_receive_refusal(const struct fetch *f);
 
 /* ---- Of members of groups ---- */
-
-struct group_want;
 
 /* Returns how many runs a member's fetch should have room for, if the group has priorities or a limit per key,
  * otherwise 0. Messages that were sent count too: the fetch often arrives just before they are replaced. */

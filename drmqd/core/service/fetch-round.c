@@ -7,6 +7,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/excerpts.h"
 #include "drmqd/core/service/fetch-internal.h"
+#include "drmqd/core/service/fetch-size.h"
 
 #define READS_MAX 1024u
 /* A read of the log holds its segments, of which a log that is never cleaned can have thousands. */
@@ -24,7 +25,6 @@
 #define PAUSE_USEC (10 * USEC_PER_SEC)
 
 struct wish {
-        struct shard_log *log; /* valid only while the round is being prepared */
         uint64_t partition_id, offset, limit;
         size_t min_bytes, max_bytes, likely_bytes;
         bool is_scattered;
@@ -38,14 +38,15 @@ struct round {
         size_t at; /* the read that will probably be taken next */
         size_t max_bytes;
         size_t likely_bytes;
-        bool has_small_batches, has_stored;
+        bool has_small_batches, has_stored, accepts_runs;
+        bool expects_cached, has_used_disk;
 
         /* Of a read-ahead. */
         bool is_ahead;
         uint64_t conn_serial;
         struct list link; /* until a fetch adopts it */
         struct io_job job;
-        struct io_timer expiry;
+        struct io_timer timer; /* starts the job, and later ends the read-ahead */
 };
 
 struct round_plan {
@@ -82,11 +83,13 @@ struct round *round_free(struct round *r) {
 
 /* ---- Preparing ---- */
 
-static struct round *round_new(struct broker *b, size_t max_bytes) {
+static struct round *round_new(const struct fetch *f, size_t max_bytes) {
         struct round *r = new (struct round, 1);
 
         if (r)
-                *r = (struct round){ .broker = b, .max_bytes = max_bytes };
+                *r = (struct round){ .broker = f->broker,
+                                     .max_bytes = max_bytes,
+                                     .accepts_runs = f->is_kafka };
         return r;
 }
 
@@ -98,6 +101,23 @@ static size_t likely_bytes(const struct log_layout *layout, uint64_t n_messages,
 static bool plan_is_full(const struct round_plan *plan) {
         return plan->round->n >= READS_MAX || plan->n_seeks >= SEEKS_MAX ||
                plan->n_segments >= SEGMENTS_MAX || plan->min_bytes >= plan->round->max_bytes;
+}
+
+/* A read-ahead also takes messages that must be found through the index, if they fill the item's part. */
+static bool locate(const struct round *r,
+                   const struct fetch_item *item,
+                   const struct shard *s,
+                   const struct partition *p,
+                   struct offset_range range,
+                   struct log_layout *ret) {
+        if (shard_log_locate(s->log, p->id, range.first, ret))
+                return true;
+        if (!r->is_ahead || ret->is_stored || p->n_batches == 0 ||
+            p->n_bytes / p->n_batches < LOG_SMALL_BATCH_BYTES)
+                return false;
+        ret->is_scattered = false;
+        log_layout_set_averages(ret, p->n_bytes, p->n_batches, p->next_offset - p->first_offset);
+        return range.end - range.first >= item->max_bytes / ret->message_bytes;
 }
 
 bool round_plan_offer(struct round_plan *plan,
@@ -117,7 +137,7 @@ bool round_plan_offer(struct round_plan *plan,
         if (dead)
                 limit = MIN(limit, dead->first);
         if (!p || offset < p->first_offset || offset >= limit || plan_is_full(plan) ||
-            !shard_log_locate(s->log, item->partition_id, offset, &layout))
+            !locate(r, item, s, p, (struct offset_range){ offset, limit }, &layout))
                 return false;
         /* Such a run is probably cut from a cached batch. */
         if (item->fetch->accepts_excerpts && layout.batch_bytes >= EXCERPTS_BATCH_BYTES_MIN &&
@@ -138,7 +158,6 @@ bool round_plan_offer(struct round_plan *plan,
         r->has_stored |= layout.is_stored;
         r->has_small_batches |= layout.batch_bytes < LOG_SMALL_BATCH_BYTES;
         r->wishes[r->n++] = (struct wish){
-                .log = s->log,
                 .partition_id = item->partition_id,
                 .offset = offset,
                 .limit = limit,
@@ -181,16 +200,13 @@ offer_item(struct round_plan *plan, const struct fetch *f, const struct fetch_it
         return n;
 }
 
-/* Offers @n_items from the current one on, and creates the reads. Returns false if there are none, or no memory. */
+/* Offers @n_items from the current one on, and divides the bytes. Returns false if there is nothing to read. */
 static bool plan_finish(struct round_plan *plan, const struct fetch *f, size_t n_items) {
         struct round *r = plan->round;
         size_t left;
 
         for (size_t i = 0; i < n_items && !plan_is_full(plan);)
                 i += offer_item(plan, f, f->items + (f->at + i) % f->n_items);
-        r->reads = r->n > 0 ? new0(struct log_read *, r->n) : NULL;
-        if (!r->reads)
-                return false;
 
         /* The last partitions must still fit if the others exceed their parts a little. */
         left = (r->max_bytes - MIN(r->max_bytes, plan->unscattered_bytes)) / 16 * 15;
@@ -204,16 +220,29 @@ static bool plan_finish(struct round_plan *plan, const struct fetch *f, size_t n
                                 MIN(w->max_bytes, MAX(left / plan->n_scattered--, w->min_bytes));
                         left -= MIN(left, MIN(w->max_bytes, w->likely_bytes));
                 }
-                if (shard_log_read(w->log,
+        }
+        return r->n > 0;
+}
+
+static bool create_reads(struct round *r) {
+        r->reads = new0(struct log_read *, r->n);
+        for (size_t i = 0; r->reads && i < r->n; i++) {
+                const struct wish *w = r->wishes + i;
+                struct shard *s;
+
+                if (broker_route(r->broker, w->partition_id, &s) != DRMQ_ERROR_NONE ||
+                    shard_log_read(s->log,
                                    w->partition_id,
                                    w->offset,
                                    w->limit,
                                    w->max_bytes,
-                                   /* hint= */ NULL,
+                                   fetch_hint(r->broker, w->partition_id, w->offset),
                                    r->reads + i) < 0)
                         return false;
+                if (r->accepts_runs)
+                        log_read_accept_runs(r->reads[i]);
         }
-        return true;
+        return r->reads;
 }
 
 bool round_prepare(struct fetch *f, const struct shard *s, uint64_t limit) {
@@ -231,9 +260,9 @@ bool round_prepare(struct fetch *f, const struct shard *s, uint64_t limit) {
         if (!layout.is_stored && (!layout.is_scattered || f->at + 1 == f->n_items))
                 return false;
 
-        plan.round = r = round_new(f->broker, fetch_bytes_max(f) - f->n_bytes);
+        plan.round = r = round_new(f, fetch_bytes_max(f) - f->n_bytes);
         if (!r || !round_plan_offer(&plan, item, s, item->offset, limit) ||
-            !plan_finish(&plan, f, f->n_items - f->at))
+            !plan_finish(&plan, f, f->n_items - f->at) || !create_reads(r))
                 return false;
         round_free(f->round);
         f->round = TAKE_PTR(r);
@@ -243,9 +272,24 @@ bool round_prepare(struct fetch *f, const struct shard *s, uint64_t limit) {
 /* ---- Reading ---- */
 
 int round_run(struct round *r, bool may_block) {
-        if (!may_block && (r->has_stored || MIN(r->likely_bytes, r->max_bytes) > LOOP_BYTES_MAX))
-                return -EAGAIN;
-        return log_reads_run(r->reads, r->n, r->max_bytes, may_block);
+        uint64_t disk_bytes;
+        int k;
+
+        if (!may_block)
+                return r->has_stored || MIN(r->likely_bytes, r->max_bytes) > LOOP_BYTES_MAX
+                               ? -EAGAIN
+                               : log_reads_run(r->reads, r->n, r->max_bytes, may_block);
+
+        disk_bytes = io_disk_bytes(r->broker->io);
+        if (!r->expects_cached)
+                log_reads_prefetch(r->reads, r->n, r->max_bytes);
+        k = log_reads_run(r->reads, r->n, r->max_bytes, may_block);
+        r->has_used_disk = io_disk_bytes(r->broker->io) > disk_bytes;
+        return k;
+}
+
+bool round_has_used_disk(const struct round *r) {
+        return r && r->has_used_disk;
 }
 
 static struct log_read *take(struct round *r, size_t i) {
@@ -295,7 +339,7 @@ static struct round *ahead_remove(struct round *r) {
 
         list_remove(&r->link);
         b->read_ahead->n_rounds--;
-        io_timer_cancel(b->io, &r->expiry);
+        io_timer_cancel(b->io, &r->timer);
         budget_release(&b->fetches, r->max_bytes);
         return r;
 }
@@ -318,9 +362,19 @@ static void ahead_done(struct io_job *job, int result) {
 
         b->n_fetch_jobs--;
         if (result <= 0 ||
-            io_timer_set(b->io, &r->expiry, usec_add(io_now(b->io), READ_AHEAD_USEC)) < 0)
+            io_timer_set(b->io, &r->timer, usec_add(io_now(b->io), READ_AHEAD_USEC)) < 0)
                 round_free(ahead_remove(r));
         fetch_resume_stalled(b);
+}
+
+static void ahead_begin(_unused_ struct io_timer *t, void *userdata) {
+        struct round *r = userdata;
+
+        r->timer.on_timer = ahead_on_expiry;
+        if (r->reads || create_reads(r))
+                io_submit(r->broker->io, IO_LANE_READ, &r->job);
+        else
+                ahead_done(&r->job, -ENOMEM);
 }
 
 static bool may_read_ahead(struct broker *b, const struct conn *c, size_t n_bytes) {
@@ -336,28 +390,50 @@ static bool may_read_ahead(struct broker *b, const struct conn *c, size_t n_byte
                io_now(b->io) >= *pause_of(b->read_ahead, c->serial);
 }
 
-void read_ahead_start(struct fetch *f) {
-        const bool is_worthwhile = f->round && f->round->has_small_batches && f->chain == 0;
+static bool should_read_ahead(const struct fetch *f) {
+        const struct broker *b = f->broker;
+
+        if (f->chain != 0)
+                return false;
+        /* While other readers are served, the batches would leave the processor's cache before they are sent. */
+        if (f->is_kafka && !round_has_used_disk(f->round) &&
+            (b->n_fetch_jobs > 0 || (b->read_ahead && b->read_ahead->n_rounds > 0)))
+                return false;
+        return (f->round && f->round->has_small_batches) ||
+               (f->is_kafka && f->at < f->n_items && f->n_bytes >= FETCH_SMALL_BYTES / 2);
+}
+
+void read_ahead_start(struct fetch *f, size_t max_bytes) {
+        const bool is_worthwhile = should_read_ahead(f);
+        const bool has_used_disk = round_has_used_disk(f->round);
         _cleanup_(round_freep) struct round *r = NULL;
         struct broker *b = f->broker;
-        const size_t n_bytes = MIN(fetch_bytes_max(f), b->fetches.limit_bytes / 4);
+        const size_t n_bytes =
+                MIN(f->is_kafka ? max_bytes : fetch_bytes_max(f), b->fetches.limit_bytes / 4);
 
         f->round = round_free(f->round);
         if (!is_worthwhile || !may_read_ahead(b, fetch_conn(f), n_bytes))
                 return;
-        r = round_new(b, n_bytes);
-        if (!r || !plan_finish(&(struct round_plan){ .round = r }, f, f->n_items))
+        r = round_new(f, n_bytes);
+        if (!r)
+                return;
+        r->is_ahead = true;
+        r->expects_cached = !has_used_disk;
+        r->conn_serial = fetch_conn(f)->serial;
+        if (!plan_finish(&(struct round_plan){ .round = r }, f, f->n_items))
                 return;
 
-        r->is_ahead = true;
-        r->conn_serial = fetch_conn(f)->serial;
         r->job = (struct io_job){ .run = ahead_run, .done = ahead_done };
-        r->expiry = (struct io_timer){ .on_timer = ahead_on_expiry, .userdata = r };
+        r->timer = (struct io_timer){ .on_timer = ahead_begin, .userdata = r };
+        /* If the client is the slower side, the response is written first. */
+        if (f->has_waited ? !create_reads(r) : io_timer_set(b->io, &r->timer, io_now(b->io)) < 0)
+                return;
         budget_charge_forced(&b->fetches, r->max_bytes);
-        list_append(&b->read_ahead->rounds, &r->link);
         b->read_ahead->n_rounds++;
         b->n_fetch_jobs++;
-        io_submit(b->io, IO_LANE_READ, &TAKE_PTR(r)->job);
+        if (r->reads)
+                ahead_begin(&r->timer, r);
+        list_append(&b->read_ahead->rounds, &TAKE_PTR(r)->link);
 }
 
 static bool is_meant_for(const struct round *r, const struct fetch *f) {
@@ -378,7 +454,7 @@ int read_ahead_adopt(struct fetch *f) {
         LIST_FOREACH(&b->read_ahead->rounds, r, struct round, link) {
                 if (!is_meant_for(r, f))
                         continue;
-                if (io_job_is_pending(&r->job))
+                if (!r->reads || io_job_is_pending(&r->job))
                         return -EAGAIN;
 
                 f->round = ahead_remove(r);

@@ -5,8 +5,9 @@
  * A round reads the current item of a fetch together with what the later items will probably need. Scattered
  * partitions get equal parts of the response, so that they advance through the log together and share its reads.
  *
- * Many clients send their next fetch only after they have processed a response. If a round has read small batches, the
- * node uses that time to read the next round ahead.
+ * Many clients send their next fetch only after they have processed a response. If a round has read small batches, or a
+ * Kafka consumer has a backlog, the node uses that time to read the next round ahead. For Kafka consumers of cached
+ * messages, it does so only while it is reading for nobody else.
  *
  *  I1  A round decides nothing. The fetch validates each item as usual, and takes a read only if it begins at the item's
  *      offset and ends within its limit. An item whose read has failed is read again, and reports its own error.
@@ -14,7 +15,7 @@
  *  I3  A connection that has not used a read-ahead gets none for a while.
  */
 
-#include "log/reader.h"
+#include "log/read/reader.h"
 
 #define READ_AHEAD_USEC USEC_PER_SEC
 
@@ -36,15 +37,16 @@ bool round_plan_offer(struct round_plan *plan,
 /* Returns the result of the first read, which round_take_first() then passes to the caller. */
 int round_run(struct round *r, bool may_block);
 struct log_read *round_take_first(struct round *r);
-/* These four accept NULL. The first returns a successful read for the item, or NULL. */
+/* These accept NULL. The first returns a successful read for the item, or NULL. */
 struct log_read *round_take(struct round *r, const struct fetch_item *item, uint64_t limit);
 bool round_is_empty(const struct round *r);
+bool round_has_used_disk(const struct round *r);
 /* How much an item outside the round may read, so that the round's reads still fit into the response. */
 size_t round_part_bytes(const struct round *r);
 struct round *round_free(struct round *r);
 
-/* Call it when the fetch has all its reads. */
-void read_ahead_start(struct fetch *f);
+/* Call it when the fetch has all its reads. @max_bytes: of the next response */
+void read_ahead_start(struct fetch *f, size_t max_bytes);
 /* Gives the fetch the round that was read ahead for it, if there is one. Returns -EAGAIN while that is being read. */
 int read_ahead_adopt(struct fetch *f);
 void read_ahead_free(struct broker *b);

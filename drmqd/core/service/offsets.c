@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Offsets by position and by time. A search by time may have to read: on the loop as far as the
- * page cache goes, else in a job, one query after the other. */
+ * page cache goes, else in a job, one query after the other. Searches by timestamp run in groups. */
 #include "base/alloc.h"
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/node/core.h"
@@ -14,6 +14,7 @@
 /* After so many searches of one request on the loop a job has the next one, and others their
  * turn. */
 #define SEARCHES_IN_TURN_MAX 16u
+#define GROUP_SEARCHES_MAX 256u
 
 struct query {
         struct list all;
@@ -22,11 +23,12 @@ struct query {
         struct io_job job;
         struct cold_waiter cold;
         struct log_read *read;
-        struct timestamp_search search;     /* of the query at hand, if it is_started */
+        struct timestamp_job group;         /* the searches by timestamp that have not ended */
         Drmq__Proto__OffsetsRequest *asked; /* message_free() */
         Drmq__Proto__OffsetAnswer *answers;
         Drmq__Proto__Error *errors;
-        size_t at;
+        size_t at;   /* the query that is being answered */
+        size_t next; /* the first one that has not begun */
         size_t n;
         unsigned n_searches;     /* on the loop, since others had their turn */
         enum drmq_error refusal; /* of all of it; NONE: there is none */
@@ -42,7 +44,10 @@ static struct query *query_free(struct query *q) {
         list_remove(&q->all);
         cold_waiter_cancel(&q->cold);
         log_read_free(q->read);
-        timestamp_search_done(&q->search);
+        for (size_t i = 0; i < q->group.n; i++)
+                timestamp_search_done(q->group.searches + i);
+        mem_free(q->group.searches);
+        span_scan_free(q->group.scan);
         message_free(q->asked);
         mem_free(q->answers);
         mem_free(q->errors);
@@ -110,8 +115,10 @@ static void query_answer(struct query *q) {
 static int query_job_run(struct io_job *job) {
         struct query *q = CONTAINER_OF(job, struct query, job);
 
-        return q->search.is_started ? timestamp_search_run(&q->search)
-                                    : log_read_run(q->read, /* may_block= */ true);
+        if (q->read)
+                return log_read_run(q->read, /* may_block= */ true);
+        timestamp_job_run(&q->group);
+        return 0;
 }
 
 /* If the log is ahead of the clock, an append time does not prove that the batch came after the wanted time. */
@@ -168,39 +175,59 @@ static void query_on_read(struct query *q, int r) {
                 }
         }
         q->read = log_read_free(q->read);
-        q->at++;
 }
 
 static void query_on_cold(struct cold_waiter *w);
 
-/* Continues a search by timestamp. @r: the result of its last job. Return: as query_step(). */
-static int query_search(struct query *q, int r) {
-        Drmq__Proto__OffsetAnswer *a = q->answers + q->at;
-        struct shard *s;
-        const enum drmq_error error = broker_route(q->broker, a->partition_id, &s);
+static void
+query_end_search(struct query *q, struct timestamp_search *t, enum drmq_error error, int r) {
+        Drmq__Proto__OffsetAnswer *a = q->answers + t->number;
 
-        if (error == DRMQ_ERROR_NONE && r >= 0)
-                r = timestamp_search_step(q->broker, s, &q->search);
-        if (error == DRMQ_ERROR_NONE && cold_await(q->broker, &q->cold, r, query_on_cold))
-                return 0;
-        if (r > 0) {
-                io_submit(q->broker->io, IO_LANE_READ, &q->job);
-                return 0;
-        }
-
+        q->at = t->number;
         if (error != DRMQ_ERROR_NONE)
                 query_refuse(q, error);
-        a->offset = q->search.offset;
-        a->timestamp_ms = q->search.found_ms;
+        a->offset = t->offset;
+        a->timestamp_ms = t->found_ms;
         a->append_time_ms = 0;
-        q->read = TAKE_PTR(q->search.read);
-        query_on_read(q, error == DRMQ_ERROR_NONE ? r : 0);
-        timestamp_search_done(&q->search);
-        q->search = (struct timestamp_search){};
-        return 1;
+        q->read = TAKE_PTR(t->read);
+        query_on_read(q, r);
+        timestamp_search_done(t);
 }
 
-/* Return: 1 the query at hand is answered; 0 it is in a job, or awaits cold data. */
+/* Advances the group. Return: 1 all its searches have ended; 0 it is in a job, or awaits cold data. */
+static int query_search(struct query *q) {
+        struct timestamp_job *g = &q->group;
+        bool needs_job = false;
+        size_t i, n_left = 0, held_bytes = 0;
+
+        for (i = 0; i < g->n && !q->lacks_cold && held_bytes < TIMESTAMP_JOB_BYTES; i++) {
+                struct timestamp_search *t = g->searches + i;
+                struct shard *s;
+                const enum drmq_error error = broker_route(q->broker, t->partition_id, &s);
+                const int r = error == DRMQ_ERROR_NONE ? timestamp_search_step(q->broker, s, t) : 0;
+
+                /* Only one search at a time loads cold data, so that they do not evict each other's. */
+                if (needs_job ? r == -EREMOTE : cold_await(q->broker, &q->cold, r, query_on_cold))
+                        break;
+                needs_job |= r > 0;
+                held_bytes += r > 0 && t->read ? log_read_bytes(t->read) : 0;
+                if (r > 0)
+                        g->searches[n_left++] = *t;
+                else
+                        query_end_search(q, t, error, r);
+        }
+        while (i < g->n)
+                g->searches[n_left++] = g->searches[i++];
+        g->n = n_left;
+
+        if (needs_job && !q->lacks_cold) {
+                timestamp_job_prepare(q->broker, g);
+                io_submit(q->broker->io, IO_LANE_READ, &q->job);
+        }
+        return g->n == 0 || q->lacks_cold;
+}
+
+/* Return: 1 the query at hand is answered, or has joined the group; 0 it is in a job, or awaits cold data. */
 static int query_step(struct query *q) {
         const Drmq__Proto__OffsetQuery *asked = q->asked->query[q->at];
         Drmq__Proto__OffsetAnswer *a = q->answers + q->at;
@@ -216,7 +243,6 @@ static int query_step(struct query *q) {
         error = broker_route(q->broker, asked->partition_id, &s);
         if (error != DRMQ_ERROR_NONE) {
                 query_refuse(q, error);
-                q->at++;
                 return 1;
         }
 
@@ -259,47 +285,61 @@ static int query_step(struct query *q) {
                 return 1;
         case DRMQ__PROTO__OFFSET_KIND__OFFSET_TIMESTAMP:
         case DRMQ__PROTO__OFFSET_KIND__OFFSET_MAX_TIMESTAMP:
-                q->search = (struct timestamp_search){
+                q->group.searches[q->group.n++] = (struct timestamp_search){
+                        .number = q->at,
                         .partition_id = asked->partition_id,
                         .time_ms = MAX(asked->time_ms, INT64_C(0)),
                         .wants_highest =
                                 asked->kind == DRMQ__PROTO__OFFSET_KIND__OFFSET_MAX_TIMESTAMP,
                         .end_offset = next,
                 };
-                return query_search(q, 0);
+                break;
         default:
                 query_refuse(q, DRMQ_ERROR_INVALID_ARGUMENT);
         }
 
-        q->at++;
         return 1;
 }
 
+static bool is_by_timestamp(const Drmq__Proto__OffsetQuery *asked) {
+        return asked->kind == DRMQ__PROTO__OFFSET_KIND__OFFSET_TIMESTAMP ||
+               asked->kind == DRMQ__PROTO__OFFSET_KIND__OFFSET_MAX_TIMESTAMP;
+}
+
 static void query_go_on(struct query *q) {
-        while (q->at < q->n && !q->lacks_cold)
+        while (!q->lacks_cold && (q->next < q->n || q->group.n > 0)) {
+                if (q->group.n > 0 && (q->next == q->n || q->group.n == GROUP_SEARCHES_MAX ||
+                                       q->group.searches->is_started)) {
+                        if (query_search(q) == 0)
+                                return;
+                        continue;
+                }
+                q->at = q->next;
                 if (query_step(q) == 0)
                         return;
+                q->next++;
+        }
         query_answer(q);
 }
 
 static void query_on_cold(struct cold_waiter *w) {
-        struct query *q = CONTAINER_OF(w, struct query, cold);
-
-        if (!q->search.is_started || query_search(q, 0) > 0)
-                query_go_on(q);
+        query_go_on(CONTAINER_OF(w, struct query, cold));
 }
 
 static void query_job_done(struct io_job *job, int r) {
         struct query *q = CONTAINER_OF(job, struct query, job);
         struct broker *b = q->broker;
 
+        timestamp_job_finish(b, &q->group);
         if (!q->request)
                 query_free(q);
-        else if (!q->search.is_started) {
-                query_on_read(q, r);
+        else {
+                if (q->read) {
+                        query_on_read(q, r);
+                        q->next++;
+                }
                 query_go_on(q);
-        } else if (query_search(q, r) > 0)
-                query_go_on(q);
+        }
         broker_settle(b);
 }
 
@@ -308,7 +348,7 @@ void offsets_free_all(struct broker *b) {
                 io_cancel(b->io, &q->job);
                 query_free(q);
         }
-        timestamps_forget(b);
+        spans_forget(b);
 }
 
 /* An end is what was acknowledged before it was asked for, wherever it is asked; a time may be behind it. A
@@ -352,6 +392,7 @@ static bool refuse_single(struct request *r, const Drmq__Proto__OffsetsRequest *
 void handle_offsets(struct request *r) {
         _cleanup_(query_freep) struct query *q = NULL;
         struct query *running;
+        size_t n_searches = 0;
 
         q = new0(struct query, 1);
         if (!q) {
@@ -376,7 +417,10 @@ void handle_offsets(struct request *r) {
         q->n = q->asked->n_query;
         q->answers = new0(Drmq__Proto__OffsetAnswer, q->n + 1);
         q->errors = new0(Drmq__Proto__Error, q->n + 1);
-        if (!q->answers || !q->errors) {
+        for (size_t i = 0; i < q->n && n_searches < GROUP_SEARCHES_MAX; i++)
+                n_searches += is_by_timestamp(q->asked->query[i]);
+        q->group.searches = new (struct timestamp_search, n_searches + 1);
+        if (!q->answers || !q->errors || !q->group.searches) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }

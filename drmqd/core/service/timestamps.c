@@ -1,77 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/service/timestamps.h"
 
-#include "base/alloc.h"
 #include "drmqd/core/cold/read.h"
+#include "drmqd/core/node/route.h"
 
-#define SPAN_BYTES ((size_t) 4 << 20)
-/* Enough for half a terabyte. At the limit all spans are forgotten. */
-#define SPANS_MAX 131072u
-
-/* A partition's spans do not overlap. Committed messages never change, so a span stays valid. */
-struct known_span {
-        struct map_node node; /* by partition and end */
-        uint64_t partition_id;
-        struct timestamp_span span;
-};
-
-struct timestamps {
-        struct map spans;
-};
-
-static int span_compare(const void *key, const struct map_node *n) {
-        const struct known_span *a = key, *b = CONTAINER_OF(n, struct known_span, node);
-
-        return CMP(a->partition_id, b->partition_id) ?: CMP(a->span.end, b->span.end);
-}
-
-void timestamps_forget(struct broker *b) {
-        if (!b->timestamps)
-                return;
-        MAP_FOREACH(&b->timestamps->spans, n) {
-                map_remove(&b->timestamps->spans, n);
-                mem_free(CONTAINER_OF(n, struct known_span, node));
-        }
-        b->timestamps = mem_free(b->timestamps);
-}
-
-/* Returns the partition's first span that ends after @offset, or NULL. */
-static const struct timestamp_span *
-find_span(const struct broker *b, uint64_t partition_id, uint64_t offset) {
-        const struct known_span key = { .partition_id = partition_id, .span.end = offset + 1 };
-        struct map_node *n = b->timestamps ? map_find_ge(&b->timestamps->spans, &key) : NULL;
-        const struct known_span *k = n ? CONTAINER_OF(n, struct known_span, node) : NULL;
-
-        return k && k->partition_id == partition_id ? &k->span : NULL;
-}
-
-/* If an allocation fails, the span is read again the next time. */
-static void remember_span(struct broker *b, const struct timestamp_search *t) {
-        const struct timestamp_span *next = find_span(b, t->partition_id, t->span.first);
-        struct known_span *k;
-
-        if (t->has_met_open || (next && next->first < t->span.end))
-                return;
-        if (b->timestamps && b->timestamps->spans.n_nodes >= SPANS_MAX)
-                timestamps_forget(b);
-        if (!b->timestamps) {
-                b->timestamps = new (struct timestamps, 1);
-                if (!b->timestamps)
-                        return;
-                map_init(&b->timestamps->spans, span_compare);
-        }
-        k = new0(struct known_span, 1);
-        if (!k)
-                return;
-        k->partition_id = t->partition_id;
-        k->span = t->span;
-        (void) map_insert(&b->timestamps->spans, k, &k->node, NULL); /* it overlaps none */
-}
+/* The reads of a search grow, because the first batch usually matches. */
+#define READ_BYTES_MIN ((size_t) 16 << 10)
+#define READ_BYTES_MAX ((size_t) 4 << 20)
+#define SPAN_BYTES_MIN ((size_t) 2 << 20)
+/* For fewer searches, the indexes of their partitions are cheaper than a scan. */
+#define SCAN_SEARCHES_MIN 4u
 
 /* Moves past an evicted extent without a match. Returns whether it did. */
 static bool
 skip_cold(const struct partition *p, uint64_t evicted_offset, struct timestamp_search *t) {
-        const struct cold_extent *e = t->offset < evicted_offset && !t->reads_cold
+        const struct cold_extent *e = t->offset < evicted_offset && !t->reads_all
                                               ? cold_find(p, t->offset, PACK_KEY_OFFSET, t->offset)
                                               : NULL;
 
@@ -83,6 +26,12 @@ skip_cold(const struct partition *p, uint64_t evicted_offset, struct timestamp_s
         t->highest_ms = MAX(t->highest_ms, e->max_timestamp_ms);
         t->offset = e->next_offset;
         return true;
+}
+
+static bool may_skip(const struct timestamp_search *t, const struct timestamp_span *span) {
+        /* The highest timestamp of a span that is partly deleted may no longer exist. */
+        return span && span->first <= t->offset && span->highest_ms < t->time_ms &&
+               !(t->wants_highest && (span->first < t->offset || (span->is_bound && t->reads_all)));
 }
 
 /* Moves past deleted messages and known spans without a match. Returns where the next read ends. */
@@ -99,10 +48,8 @@ static uint64_t skip(const struct broker *b,
                 t->offset = partition_next_live(p, MAX(t->offset, p->first_offset));
                 if (skip_cold(p, evicted_offset, t))
                         continue;
-                span = find_span(b, p->id, t->offset);
-                /* The highest timestamp of a span that is partly deleted may no longer exist. */
-                if (!span || span->first > t->offset || span->highest_ms >= t->time_ms ||
-                    (t->wants_highest && span->first < t->offset)) {
+                span = spans_find(b, p->id, t->offset);
+                if (!may_skip(t, span)) {
                         dead = partition_dead_from(p, t->offset);
                         return MIN(t->end_offset,
                                    MIN(dead ? dead->first : UINT64_MAX,
@@ -111,7 +58,10 @@ static uint64_t skip(const struct broker *b,
                                                                  : span->end));
                 }
                 t->highest_ms = MAX(t->highest_ms, span->highest_ms);
+                t->has_guessed |= t->wants_highest && span->is_bound;
                 t->offset = span->end;
+                while (!t->wants_highest && may_skip(t, span = spans_next(span)))
+                        t->offset = span->end;
         }
 }
 
@@ -133,7 +83,7 @@ static struct store_query query_of(const struct timestamp_search *t) {
 
 /* Skips the evicted batches that are too old. If all are, prepares the search of the store. */
 static int search_cold(struct broker *b, const struct shard *s, struct timestamp_search *t) {
-        _cleanup_(store_result_done) struct store_result result = {};
+        _cleanup_(read_result_done) struct read_result result = {};
         struct store *store = shard_log_store(s->log);
         const struct store_query q = query_of(t);
         const int r = store_query_is_evicted(store, &q) ? cold_read(b, s, &q, &result) : 0;
@@ -170,17 +120,52 @@ static int hide_aborted(const struct state *state, struct timestamp_search *t) {
         return 1;
 }
 
-int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_search *t) {
+static int
+prepare_read(struct broker *b, struct shard *s, struct timestamp_search *t, uint64_t limit) {
+        const struct timestamp_span *span = spans_find(b, t->partition_id, t->offset);
+        const bool is_known = span && span->first <= t->offset;
+        size_t n;
+        int r;
+
+        if (t->span.end != t->offset || t->span_bytes == 0) {
+                t->span = (struct timestamp_span){ .first = t->offset,
+                                                   .end = t->offset,
+                                                   .highest_ms = -1 };
+                t->span_bytes = 0;
+        }
+        if (t->stage == TIMESTAMP_READ && log_read_slices(t->read, &n)->base_offset == t->offset)
+                return 1;
+
+        timestamp_search_done(t);
+        t->wants_scan = !is_known &&
+                        t->offset >= store_next_offset(shard_log_store(s->log), t->partition_id);
+        r = shard_log_read(s->log,
+                           t->partition_id,
+                           t->offset,
+                           limit,
+                           t->read_bytes,
+                           is_known ? &span->position : NULL,
+                           &t->read);
+        if (r >= 0)
+                r = cold_fill(b, s, t->read);
+        return r < 0 ? r : 1;
+}
+
+static int step(struct broker *b, struct shard *s, struct timestamp_search *t) {
         const struct partition *p = state_partition(s->state, t->partition_id);
         uint64_t limit;
         int r;
 
         if (t->stage == TIMESTAMP_HIDING)
                 return hide_aborted(s->state, t);
-        timestamp_search_done(t);
+        if (!t->store || t->stage != TIMESTAMP_READ)
+                timestamp_search_done(t);
+        t->store = store_unref(t->store);
         if (!t->is_started) {
                 t->is_started = true;
                 t->io = b->io;
+                t->end_index = s->state->index;
+                t->read_bytes = READ_BYTES_MIN;
                 t->now_ms = clock_is_sure(&b->clock) ? clock_now_ms(&b->clock) : 0;
                 t->found_ms = t->highest_ms = -1;
                 restart(t, t->wants_highest ? INT64_MAX : t->time_ms);
@@ -192,8 +177,9 @@ int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_se
                 return r;
         if (t->store)
                 return 1;
-        if (t->span_bytes >= SPAN_BYTES / 2) {
-                remember_span(b, t);
+        if (t->span_bytes >= SPAN_BYTES_MIN) {
+                if (!t->has_met_open)
+                        spans_add(b, t->partition_id, &t->span);
                 t->span_bytes = 0;
         }
 
@@ -201,47 +187,57 @@ int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_se
         if (t->offset >= limit && t->wants_highest && t->highest_ms >= 0) {
                 t->wants_highest = false;
                 restart(t, t->highest_ms);
-                return timestamp_search_step(b, s, t);
+                return step(b, s, t);
         }
-        if (t->offset >= limit && t->has_guessed && !t->wants_highest && !t->reads_cold) {
-                t->reads_cold = t->wants_highest = true;
+        if (t->offset >= limit && t->has_guessed && !t->wants_highest && !t->reads_all) {
+                t->reads_all = t->wants_highest = true;
                 t->highest_ms = -1;
                 restart(t, INT64_MAX);
-                return timestamp_search_step(b, s, t);
+                return step(b, s, t);
         }
         if (t->offset >= limit) {
                 t->offset = t->end_offset;
                 return 0;
         }
-        if (t->span.end != t->offset || t->span_bytes == 0) {
-                t->span = (struct timestamp_span){ t->offset, t->offset, -1 };
-                t->span_bytes = 0;
-        }
-        r = shard_log_read(s->log, t->partition_id, t->offset, limit, SPAN_BYTES, NULL, &t->read);
-        if (r >= 0)
-                r = cold_fill(b, s, t->read);
-        return r < 0 ? r : 1;
+        return prepare_read(b, s, t, limit);
 }
 
-/* Skips the stored batches that are too old. */
-static int search_store(struct timestamp_search *t) {
-        _cleanup_(store_result_done) struct store_result result = {};
+int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_search *t) {
+        const int r = t->is_ready ? 1 : t->error ?: step(b, s, t);
+
+        t->is_ready = r > 0;
+        return r;
+}
+
+/* ---- In a job ---- */
+
+/* Skips the stored batches that are too old, and keeps the first other one. */
+static int
+search_store(struct timestamp_search *t, struct pack_cursor *cursor, size_t *cost_bytes) {
+        _cleanup_(read_result_done) struct read_result result = {};
         struct store_query q = query_of(t);
         int r;
 
         q.skips_evicted = true;
+        q.cursor = cursor;
         r = store_read(t->io, t->store, &q, &result);
+        *cost_bytes += result.n_bytes_read;
         t->offset =
                 r > 0 ? result.slices[0].base_offset : store_next_offset(t->store, t->partition_id);
+        t->read = r > 0 ? log_read_of_slice(result.slices, &(struct log_position){}) : NULL;
+        if (t->read)
+                t->stage = TIMESTAMP_READ;
         return MIN(r, 0);
 }
 
-static int search_batch(struct timestamp_search *t, const struct batch_view *v) {
+static int
+search_batch(struct timestamp_search *t, const struct batch_view *v, size_t *cost_bytes) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = {};
         struct record record;
         int r;
 
         r = batch_iterator_init(&it, v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
+        *cost_bytes += r < 0 ? TIMESTAMP_JOB_BYTES : it.decompressed.size;
         while (r >= 0 && (r = batch_iterator_next(&it, &record)) > 0)
                 if ((uint64_t) record.offset >= t->offset && record.timestamp_ms >= t->time_ms) {
                         t->offset = (uint64_t) record.offset;
@@ -262,19 +258,19 @@ static bool has_transactional(const struct log_read_slice *slices, size_t n) {
         return false;
 }
 
-int timestamp_search_run(struct timestamp_search *t) {
+static int search_read(struct timestamp_search *t, size_t *cost_bytes) {
         const struct log_read_slice *slices;
         size_t n;
         int r;
 
-        if (t->store)
-                return search_store(t);
-        r = t->stage == TIMESTAMP_HIDDEN ? 1 : log_read_run(t->read, /* may_block= */ true);
+        r = t->stage == TIMESTAMP_READING ? log_read_run(t->read, /* may_block= */ true) : 1;
+        *cost_bytes += MAX(log_read_bytes(t->read), (size_t) log_read_bytes_read(t->read));
+        t->read_bytes = MIN(4 * t->read_bytes, READ_BYTES_MAX);
         if (r <= 0)
                 return r ?: -EBADMSG; /* the offset is below the high watermark */
 
         slices = log_read_slices(t->read, &n);
-        if (t->stage == TIMESTAMP_READING && has_transactional(slices, n)) {
+        if (t->stage != TIMESTAMP_HIDDEN && has_transactional(slices, n)) {
                 t->stage = TIMESTAMP_HIDING;
                 return 0;
         }
@@ -289,7 +285,7 @@ int timestamp_search_run(struct timestamp_search *t) {
                         t->span.highest_ms = MAX(t->span.highest_ms, v.max_timestamp_ms);
                         t->highest_ms = MAX(t->highest_ms, v.max_timestamp_ms);
                         if (v.max_timestamp_ms >= t->time_ms)
-                                r = search_batch(t, &v);
+                                r = search_batch(t, &v, cost_bytes);
                 }
                 if (r < 0 || t->found_ms >= 0)
                         return MIN(r, 0);
@@ -306,4 +302,57 @@ void timestamp_search_done(struct timestamp_search *t) {
         t->read = log_read_free(t->read);
         t->store = store_unref(t->store);
         t->stage = TIMESTAMP_READING;
+        t->is_ready = t->wants_scan = false;
+}
+
+static bool
+wants_scan_of(const struct broker *b, const struct timestamp_search *t, uint64_t shard) {
+        return t->is_ready && t->wants_scan && broker_shard_number(b, t->partition_id) == shard;
+}
+
+void timestamp_job_prepare(struct broker *b, struct timestamp_job *j) {
+        for (struct timestamp_search *t = j->searches; !j->scan && t < j->searches + j->n; t++) {
+                struct shard *s;
+                size_t n = 0;
+
+                if (!t->wants_scan || broker_route(b, t->partition_id, &s) != DRMQ_ERROR_NONE)
+                        continue;
+                for (size_t i = 0; i < j->n && n < SCAN_SEARCHES_MIN; i++)
+                        n += wants_scan_of(b, j->searches + i, s->number);
+                if (n >= SCAN_SEARCHES_MIN)
+                        j->scan = span_scan_new(
+                                b, s, t->scanned_index, MIN(t->end_index, s->state->index));
+                j->scanned_shard = s->number;
+        }
+}
+
+void timestamp_job_run(struct timestamp_job *j) {
+        _cleanup_(pack_cursor_done) struct pack_cursor cursor = {};
+        size_t cost_bytes = 0;
+
+        if (j->scan) {
+                span_scan_run(j->scan);
+                return;
+        }
+        for (struct timestamp_search *t = j->searches;
+             t < j->searches + j->n && cost_bytes < TIMESTAMP_JOB_BYTES;
+             t++) {
+                if (!t->is_ready)
+                        continue;
+                t->is_ready = t->wants_scan = false;
+                cursor.io = t->io;
+                t->error = t->store ? search_store(t, &cursor, &cost_bytes)
+                                    : search_read(t, &cost_bytes);
+        }
+}
+
+void timestamp_job_finish(struct broker *b, struct timestamp_job *j) {
+        const uint64_t index = j->scan ? span_scan_finish(b, j->scan) : 0;
+
+        for (struct timestamp_search *t = j->searches; j->scan && t < j->searches + j->n; t++)
+                if (wants_scan_of(b, t, j->scanned_shard)) {
+                        t->scanned_index = index;
+                        timestamp_search_done(t); /* its next step uses the new spans */
+                }
+        j->scan = span_scan_free(j->scan);
 }

@@ -119,7 +119,7 @@ static void trim_evicted(struct trim_task *task,
 /* All evicted messages have been deleted by then. */
 static int skip_evicted(_unused_ void *userdata,
                         _unused_ const struct store_query *q,
-                        _unused_ struct store_result *result) {
+                        _unused_ struct read_result *result) {
         return 0;
 }
 

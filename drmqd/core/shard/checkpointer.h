@@ -10,7 +10,7 @@
 #include "base/time.h"
 #include "io/io.h"
 #include "log/entry.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/shard-log.h"
 
 struct checkpoint_job;

@@ -9,7 +9,7 @@
 
 #include "base/buf.h"
 #include "io/io.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/shard-log.h"
 
 struct load;

@@ -47,7 +47,7 @@
 #include "drmqd/core/shard/watches.h"
 #include "io/io.h"
 #include "log/mend.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/shard-log.h"
 #include "raft/raft.h"
 #include "state/state.h"

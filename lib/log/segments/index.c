@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The index of one segment, in memory and as a file. Not here: reading the entries that it leads to
- * (log/reader.h).
+ * (log/read/reader.h).
  *
  *  I1  Of a partition, points ascend by offset and by position, INDEX_DISTANCE_BYTES or more apart;
  *      its first slice in the segment has one. A partition without points does not exist.

@@ -18,7 +18,6 @@
 #include "base/bug.h"
 #include "base/bytes.h"
 #include "base/crc32c.h"
-#include "log/row-cache.h"
 
 #define SEGMENT_MAGIC UINT32_C(0x47535244) /* "DRSG" */
 #define GROUP_MAGIC UINT32_C(0x57475244)   /* "DRGW" */
@@ -164,7 +163,8 @@ struct segment *segment_unref(struct segment *s) {
         if (--s->n_refs > 0)
                 return NULL;
 
-        row_cache_forget(s);
+        if (s->rows)
+                s->free_rows(s);
         io_file_unref(s->file);
         mem_free(s->path);
         mem_free(s->marks);

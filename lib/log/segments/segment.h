@@ -69,7 +69,8 @@ struct segment {
         uint64_t zeroed_pos;
         struct segment_mark *marks; /* ascending */
         size_t n_marks, n_marks_allocated;
-        struct segment_rows *rows; /* log/row-cache.h; may be NULL */
+        struct segment_rows *rows; /* log/read/row-cache.h; may be NULL */
+        void (*free_rows)(struct segment *s);
         usec_t index_trusted_usec; /* until then, a search by time need not verify the index again */
 };
 

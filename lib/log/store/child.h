@@ -8,6 +8,7 @@
  */
 
 #include "log/checkpoint.h"
+#include "log/entry.h"
 #include "log/store/store.h"
 
 struct child_partition {

@@ -581,6 +581,28 @@ void pack_cursor_expect(struct pack_cursor *c,
                 offset + 1 + MIN(max_bytes, (size_t) e->n_bytes) / MAX(message_bytes, UINT64_C(1)));
 }
 
+size_t pack_cursor_prefetch(struct pack_cursor *c,
+                            const struct pack_extent *e,
+                            uint64_t offset,
+                            size_t max_bytes) {
+        const uint64_t row =
+                (uint64_t) ((unsigned __int128) (MAX(offset, e->first_offset) - e->first_offset) *
+                            e->n_rows / (e->next_offset - e->first_offset));
+        const uint64_t skipped = row * e->n_bytes / e->n_rows;
+        const size_t n = (size_t) MIN((uint64_t) max_bytes, e->n_bytes - skipped);
+        uint64_t pos = skipped;
+
+        if (n == 0 || (!c->file && io_open(c->io, c->pack->path, IO_OPEN_READ, &c->file) < 0))
+                return n;
+        for (const struct pack_extent *before = c->pack->extents; before < e; before++)
+                pos += before->n_bytes;
+        io_prefetch(c->file,
+                    row_pos(&c->pack->info, e->first_row + (uint32_t) row),
+                    ((uint64_t) n * e->n_rows / e->n_bytes + 1) * PACK_ROW_BYTES);
+        io_prefetch(c->file, pos, n);
+        return n;
+}
+
 void pack_cursor_begin(struct pack_cursor *c, const struct pack_extent *e) {
         c->extent = e;
         c->next_row = e->first_row;
@@ -638,6 +660,9 @@ int pack_cursor_seek(struct pack_cursor *c,
                 struct pack_row row;
                 int r;
 
+                /* A few rows cost less to read at once than one by one. */
+                if (what != PACK_KEY_OFFSET && n <= ROWS_PER_READ)
+                        (void) row_get(c, c->next_row, n, &row);
                 r = row_get_next(c, middle, /* n_ahead= */ 1, &row);
                 if (r < 0 && r != -EBADMSG)
                         return r;
@@ -700,10 +725,8 @@ int pack_cursor_row(struct pack_cursor *c, uint32_t number, struct pack_row *ret
 }
 
 /* How much to read at the batch of @row, judging by the rows after it that are in memory. */
-static size_t
-ahead_bytes(const struct pack_cursor *c, const struct pack_row *row, size_t *ret_batch_bytes) {
+static size_t ahead_bytes(const struct pack_cursor *c, const struct pack_row *row) {
         uint64_t end = (uint64_t) row->pos + row->n_bytes;
-        size_t batch_bytes = row->n_bytes;
 
         for (uint32_t i = c->next_row; i >= c->rows_first && i - c->rows_first < c->n_rows; i++) {
                 /* Unverified, but it only sizes the read. */
@@ -713,10 +736,8 @@ ahead_bytes(const struct pack_cursor *c, const struct pack_row *row, size_t *ret
                 if (pos < end || pos > end + READ_GAP_BYTES ||
                     next_end - row->pos > c->ahead_bytes || next_end > c->pack->info.data_bytes)
                         break;
-                batch_bytes += (size_t) (next_end - pos);
                 end = next_end;
         }
-        *ret_batch_bytes = batch_bytes;
         return end - row->pos;
 }
 
@@ -747,14 +768,12 @@ int pack_cursor_batch(struct pack_cursor *c, const struct pack_row *row, const u
 
         if (row->pos < c->window_pos ||
             (uint64_t) row->pos + row->n_bytes > c->window_pos + c->window_bytes) {
-                const size_t n = ahead_bytes(c, row, &c->window_batch_bytes);
+                const size_t n = ahead_bytes(c, row);
                 int r;
 
                 r = window_fill(c, row->pos, n);
-                if (r == -EBADMSG && n > row->n_bytes) {
-                        c->window_batch_bytes = row->n_bytes;
+                if (r == -EBADMSG && n > row->n_bytes)
                         r = window_fill(c, row->pos, row->n_bytes);
-                }
                 if (r < 0)
                         return r;
         }

@@ -214,7 +214,6 @@ struct pack_cursor {
         uint32_t rows_first, n_rows;
         struct buf *window; /* may be shared; the next read then takes another one */
         size_t window_bytes;
-        size_t window_batch_bytes; /* how much of it is batches of the extent */
         uint64_t window_pos;
 };
 
@@ -227,6 +226,12 @@ void pack_cursor_expect(struct pack_cursor *c,
                         uint64_t offset,
                         uint64_t end_offset,
                         size_t max_bytes);
+/* Starts to load the rows and the batches of about @max_bytes from @offset on. The pack must have no segment.
+ * Returns how many bytes of batches that is. */
+size_t pack_cursor_prefetch(struct pack_cursor *c,
+                            const struct pack_extent *e,
+                            uint64_t offset,
+                            size_t max_bytes);
 /* Moves to the first row of an extent. */
 void pack_cursor_begin(struct pack_cursor *c, const struct pack_extent *e);
 /* Moves to the row that @key selects, or to one before it: skip those with pack_row_is_before(). A time is

@@ -3,14 +3,14 @@
 
 #include "base/alloc.h"
 #include "batch/filter.h"
-#include "log/store/pack-gather.h"
+#include "log/store/preload.h"
 
 #define AHEAD_BYTES ((size_t) 256 << 10)
 
 struct input {
         struct pack *pack;
         struct pack_cursor cursor;
-        struct pack_gather gather;
+        struct preload preload;
         size_t next_extent;
 };
 
@@ -135,7 +135,7 @@ int store_rewrite_new(struct io *io,
                 w->inputs[i] = (struct input){
                         .pack = pack_ref(packs[i]),
                         .cursor = { .io = io, .pack = packs[i], .ahead_bytes = AHEAD_BYTES },
-                        .gather = { .max_bytes = gather_share(order, packs[i]) },
+                        .preload = { .max_bytes = gather_share(order, packs[i]) },
                 };
                 w->has_slots |= packs[i]->info.slot.is_set;
         }
@@ -154,7 +154,7 @@ struct store_rewrite *store_rewrite_free(struct store_rewrite *w) {
 
         for (size_t i = 0; i < w->order.n_packs; i++) {
                 pack_cursor_done(&w->inputs[i].cursor);
-                pack_gather_reset(&w->inputs[i].gather);
+                preload_reset(&w->inputs[i].preload);
                 pack_unref(w->inputs[i].pack);
         }
         for (size_t i = 0; i < PACK_SLOTS; i++) {
@@ -235,7 +235,7 @@ static int copy_row(struct store_rewrite *w, struct pack_row *row) {
             (row->n_bytes > 0 && row->index > 0 && row->index <= order->after_index))
                 return 0;
 
-        r = pack_gather_batch(&w->current->gather, c, row, &batch);
+        r = preload_batch(&w->current->preload, c, row, &batch);
         if (r < 0 && r != -EBADMSG)
                 return r;
         r = order->edit ? order->edit(order->userdata, row, batch, w->writer) : 0;
@@ -259,7 +259,7 @@ static int advance(struct store_rewrite *w, struct input *in) {
         struct pack_row row;
         int r;
 
-        if (pack_gather_ahead(&in->gather, &in->cursor, w->order.rules))
+        if (preload_ahead(&in->preload, &in->cursor, w->order.rules))
                 return 0;
 
         r = pack_cursor_next(&in->cursor, &row);
@@ -267,13 +267,13 @@ static int advance(struct store_rewrite *w, struct input *in) {
                 w->current = NULL;
         if (r == 0 && in->next_extent == in->pack->n_extents) {
                 pack_cursor_done(&in->cursor);
-                pack_gather_reset(&in->gather);
+                preload_reset(&in->preload);
         }
         return r > 0 ? copy_row(w, &row) : r;
 }
 
 static uint64_t bytes_read(const struct input *in) {
-        return in->cursor.n_bytes_read + in->gather.n_counted_bytes;
+        return in->cursor.n_bytes_read + in->preload.n_counted_bytes;
 }
 
 static int sync_writers(struct store_rewrite *w) {

@@ -15,6 +15,8 @@
 #include "log/store/store-rules.h"
 #include "log/store/store.h"
 
+struct shard_log;
+
 #define STORE_STEP_BYTES (UINT64_C(2) << 20)
 /* Eight full stretches. */
 #define STORE_REWRITE_PACKS_MAX (8 * PACK_SLOTS)
@@ -63,7 +65,7 @@ struct store_rewrite_order {
         const struct store_rules *rules; /* borrowed; NULL: nothing is deleted */
         uint64_t after_index;            /* leave out the batches of the entries up to this one */
         bool may_lose; /* record a corrupt batch as a lost range instead of failing with -EBADMSG */
-        size_t gather_bytes; /* memory for reading former segments (log/store/pack-gather.h) */
+        size_t gather_bytes; /* memory for reading former segments (log/store/preload.h) */
 
         /* Optional: compaction and repair replace batches here. It is called in the job for each row that
          * the rules keep, in order. @batch is NULL if the batch is corrupt or the row is a lost range.

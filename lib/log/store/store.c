@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The manifest and the versions of a store. Reading messages is in store-read.c. */
+/* The manifest and the versions of a store. Reading messages is in log/read/store-read.c. */
 #include "log/store/store.h"
 
 #include <stdlib.h>
@@ -124,6 +124,39 @@ bool store_sibling_has(const struct store *s, size_t at, uint64_t partition_id) 
 bool store_may_have_lost(const struct store *s, size_t at, uint64_t partition_id) {
         return s->packs[at]->health == PACK_UNREADABLE &&
                pack_may_have(s->packs[at], partition_id) && !store_sibling_has(s, at, partition_id);
+}
+
+size_t store_find(const struct store *s, uint64_t partition_id, uint64_t offset) {
+        size_t low = 0, high = s->n_packs;
+
+        /* Afterwards, low follows the last pack whose extent begins at or before the offset (I1). */
+        while (low < high) {
+                const size_t middle = low + (high - low) / 2;
+                const struct pack_extent *e = NULL;
+                size_t i;
+
+                for (i = middle; i < high && !e; i++)
+                        e = pack_extent(s->packs[i], partition_id);
+                if (e && e->first_offset <= offset)
+                        low = i;
+                else
+                        high = middle;
+        }
+
+        for (low -= low > 0; low < s->n_packs; low++) {
+                const struct pack_extent *e = pack_extent(s->packs[low], partition_id);
+
+                if (e ? e->next_offset > offset : store_may_have_lost(s, low, partition_id))
+                        break;
+        }
+        /* An unreadable pack cannot hold an offset that the next readable one begins with. */
+        for (size_t i = low; i < s->n_packs; i++) {
+                const struct pack_extent *e = pack_extent(s->packs[i], partition_id);
+
+                if (e)
+                        return e->first_offset <= offset ? i : low;
+        }
+        return low;
 }
 
 bool store_name_is_valid(const char *name) {

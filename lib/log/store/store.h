@@ -45,7 +45,6 @@
  */
 
 #include "log/store/pack.h"
-#include "log/reader.h"
 
 #define STORE_MANIFEST_NAME "manifest"
 
@@ -113,6 +112,9 @@ struct pack *store_match(const struct store *s, size_t *at, const struct pack_in
 bool store_sibling_has(const struct store *s, size_t at, uint64_t partition_id);
 /* Whether the pack at position @at is PACK_UNREADABLE, and may have held messages of the partition. */
 bool store_may_have_lost(const struct store *s, size_t at, uint64_t partition_id);
+/* Returns the position of the first pack that may hold an offset of the partition from @offset on, or
+ * n_packs. That pack has an extent of the partition, or may have lost one. */
+size_t store_find(const struct store *s, uint64_t partition_id, uint64_t offset);
 /* Whether @name is the manifest or a file of a pack. */
 bool store_name_is_valid(const char *name);
 
@@ -140,68 +142,3 @@ int store_save(struct io *io, const char *dir, const struct store *s);
  * may be being written. Blocks. */
 int store_sweep(
         struct io *io, const char *dir, const struct store *s, const uint64_t *kept, size_t n_kept);
-
-/* ---- Reading (store-read.c) ---- */
-
-struct store_query {
-        uint64_t partition_id;
-        enum pack_key what;
-        uint64_t key;
-        uint64_t limit_offset;      /* batches from here on are not returned */
-        size_t max_bytes;           /* as in shard_log_read(); a search by time returns one batch */
-        bool skips_evicted;         /* a search by time that has found nothing in the bucket */
-        struct pack_cursor *cursor; /* keeps a pack open for the next query; may be NULL */
-};
-
-struct store_result {
-        struct log_read_slice *slices;
-        size_t n_slices, n_slices_allocated;
-        struct buf *buf;     /* the newest of those that the slices share */
-        size_t buf_bytes;    /* used of it */
-        size_t n_held_bytes; /* of all of them */
-        uint64_t n_bytes_read;
-        /* After -EBADMSG. */
-        struct pack *bad_pack; /* borrows from the store */
-        uint64_t next_good_offset;
-};
-
-static inline struct log_read_slice store_slice_of(const struct pack_row *row, struct slice bytes) {
-        return (struct log_read_slice){
-                .index = row->index,
-                .term = row->term,
-                .base_offset = row->base_offset,
-                .append_time_ms = row->append_time_ms,
-                .not_before_ms = row->not_before_ms,
-                .expires_at_ms = row->expires_at_ms,
-                .priority = row->priority,
-                .batch = bytes,
-        };
-}
-
-/* Reads batches of a partition. By offset, the slices are dense from the key on: a removed range is
- * returned as an empty batch. A search by time skips removed and corrupt batches. Blocks.
- * Return: 1; 0 the store has nothing there, so ask the Raft log; -EBADMSG the offset is corrupt or lost;
- * -EREMOTE the offset is evicted, or the first match may be (I5); -ENOMEM, -EMFILE, …. */
-int store_read(struct io *io,
-               const struct store *s,
-               const struct store_query *q,
-               struct store_result *result);
-/* Whether store_read() would return -EREMOTE. */
-bool store_query_is_evicted(const struct store *s, const struct store_query *q);
-/* Like store_read(), but reads one extent of an object in the bucket, through the files of @io. All of the
- * offsets below q->limit_offset that have no row in it were removed. If @e is NULL, they all were.
- * An error ends the read, and is returned only if nothing was read before it.
- * @may_lose: treat corruption as a lost range
- * Return: 1; 0 no batch matches; -EBADMSG a recorded lost range; -EILSEQ corruption; the errors of @io. */
-int store_read_object(struct io *io,
-                      struct pack *p,
-                      const struct pack_extent *e,
-                      bool may_lose,
-                      const struct store_query *q,
-                      struct store_result *result);
-/* The offset after the last slice, of which there must be one. */
-uint64_t store_result_next_offset(const struct store_result *result);
-void store_result_done(struct store_result *result);
-/* Returns the position of the first pack that may hold an offset of the partition from @offset on, or
- * n_packs. That pack has an extent of the partition, or may have lost one. */
-size_t store_find(const struct store *s, uint64_t partition_id, uint64_t offset);

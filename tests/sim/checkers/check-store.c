@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "drmqd/core/node/core.h"
+#include "log/read/store-read.h"
 
 static bool pack_has_purged(const struct shard *s, const struct pack *p) {
         _cleanup_(pack_cursor_done) struct pack_cursor c = { .io = s->io, .pack = p };
@@ -72,7 +73,7 @@ static uint64_t find_missing(const struct shard *s, const struct partition *p) {
 
         for (uint64_t offset = partition_next_live(p, store_evicted_offset(store, p->id));
              offset < store_next_offset(store, p->id);) {
-                _cleanup_(store_result_done) struct store_result result = { 0 };
+                _cleanup_(read_result_done) struct read_result result = { 0 };
                 const struct store_query q = { p->id,     PACK_KEY_OFFSET, offset, UINT64_MAX,
                                                1U << 20U, false,           NULL };
 

@@ -21,7 +21,7 @@
 #include "drmqd/core/shard/cleaner/compactor.h"
 #include "log/journal/journal.h"
 #include "log/journal/replay.h"
-#include "log/row-cache.h"
+#include "log/read/row-cache.h"
 #include "log/segments/buffers.h"
 #include "raft/rollback.h"
 #include "tests/sim/checkers/check-offline.h"

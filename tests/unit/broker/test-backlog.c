@@ -4,7 +4,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/fetch-round.h"
 #include "drmqd/core/shard/shard.h"
-#include "log/row-cache.h"
+#include "log/read/row-cache.h"
 #include "log/store/store.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"

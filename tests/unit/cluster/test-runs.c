@@ -3,7 +3,7 @@
 #include "client/consumer.h"
 #include "client/producer.h"
 #include "drmqd/core/node/route.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
 

@@ -2,7 +2,7 @@
 /* An entry that is put back: the file is what it was, to the byte, or as bad as before. */
 #include "base/alloc.h"
 #include "log/mend.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/shard-log-internal.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/lib/test.h"

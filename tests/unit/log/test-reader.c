@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Tests fetches of log/reader.h: what was appended is read back, from any offset, in any portions,
+/* Tests fetches of log/read/reader.h: what was appended is read back, from any offset, in any portions,
  * with and without hints and indices; damage is refused by name and hides nothing else. */
 
 #include "base/alloc.h"
 #include "base/random.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/shard-log-internal.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/unit/log/test-log-samples.h"

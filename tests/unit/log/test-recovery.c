@@ -6,7 +6,7 @@
 #include "base/crc32c.h"
 #include "base/random.h"
 #include "log/checkpoint.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/recovery.h"
 #include "log/segments/segment.h"
 #include "tests/lib/log-fixture.h"

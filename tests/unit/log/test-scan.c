@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Tests scans of log/reader.h: every entry once, in order, from anywhere to anywhere; each gap is
+/* Tests scans of log/read/reader.h: every entry once, in order, from anywhere to anywhere; each gap is
  * said once. */
 
 #include "base/alloc.h"
 #include "base/random.h"
 #include "log/segments/cursor.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/shard-log-internal.h"
 #include "tests/lib/log-fixture.h"
 #include "tests/unit/log/test-log-samples.h"

@@ -4,7 +4,7 @@
 #include "base/alloc.h"
 #include "io/io-posix.h"
 #include "log/checkpoint.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 #include "log/recovery.h"
 #include "log/segments/segment.h"
 #include "tests/lib/log-fixture.h"

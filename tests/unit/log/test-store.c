@@ -3,6 +3,7 @@
 #include "base/random.h"
 #include "batch/builder.h"
 #include "log/install.h"
+#include "log/read/store-read.h"
 #include "log/segments/segment.h"
 #include "log/store/store-rewrite.h"
 #include "offline/store-walk.h"
@@ -253,7 +254,7 @@ TEST(adjacent_batches_share_their_read_and_scattered_ones_are_copied) {
                                        .what = PACK_KEY_OFFSET,
                                        .limit_offset = UINT64_MAX,
                                        .max_bytes = 1U << 20U };
-        struct store_result result = {};
+        struct read_result result = {};
         size_t n_bytes;
         struct fixture x;
 
@@ -263,7 +264,7 @@ TEST(adjacent_batches_share_their_read_and_scattered_ones_are_copied) {
         ASSERT_EQ(store_read(x.f.io, shard_log_store(x.f.log), &q, &result), 1);
         ASSERT_EQ(result.n_slices, 384);
         n_bytes = result.n_slices * result.slices[0].batch.size;
-        ASSERT_NOT_NULL(result.buf);
+        ASSERT_NOT_NULL(result.copies);
         ASSERT_LE(result.n_held_bytes, 2 * n_bytes);
 
         /* A rewritten pack is sorted by partition. */
@@ -271,8 +272,8 @@ TEST(adjacent_batches_share_their_read_and_scattered_ones_are_copied) {
         ASSERT_EQ(store_read(x.f.io, shard_log_store(x.f.log), &q, &result), 1);
         ASSERT_EQ(result.n_slices, 384);
         ASSERT_EQ(result.n_held_bytes, n_bytes);
-        ASSERT_TRUE(!result.buf);
-        store_result_done(&result);
+        ASSERT_TRUE(!result.copies);
+        read_result_done(&result);
         ASSERT_EQ(strspn(survey(&x, 2), "m"), 768);
         teardown(&x);
 }
@@ -329,7 +330,7 @@ TEST(search_by_append_time_and_by_timestamp) {
         setup(&x, 2, 20);
         ASSERT_OK(adopt(&x, false));
         for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
-                _cleanup_(store_result_done) struct store_result result = { 0 };
+                _cleanup_(read_result_done) struct read_result result = { 0 };
                 const struct store_query q = {
                         2, cases[i].what, (uint64_t) cases[i].key, 1000, 1, false, NULL
                 };

@@ -15,7 +15,7 @@
 #include "drmqd/core/groups/admission.h"
 #include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/service.h"
-#include "log/reader.h"
+#include "log/read/reader.h"
 
 #define JOB_CALLS_MAX 16u
 

@@ -5,7 +5,7 @@
  * A node's cache of the places of batches in its logs. The index of a segment leads only to entries, and an entry can
  * be verified only as a whole, so a reader also pays for the other batches in it. When readers keep paying for the same
  * part of a segment, a job scans that part once, and keeps a row for each batch, as a pack does. Later reads fetch only
- * their own batches (log/gather.h).
+ * their own batches (log/read/plan.h).
  *
  *  R1  Rows come only from committed entries whose checksum was right. They are freed with their segment.
  *  R2  The cache holds no messages, and proves no absence. If it lacks an offset, the reader uses the index.
@@ -15,7 +15,8 @@
  * Everything except the scan runs on the event loop.
  */
 
-#include "log/gather.h"
+#include "log/read/plan.h"
+#include "log/read/reader.h"
 
 #define ROW_CACHE_IDLE_USEC (10 * USEC_PER_SEC)
 
@@ -62,4 +63,3 @@ bool row_cache_locate(const struct shard_log *l,
 struct segment *row_cache_plan(struct shard_log *l, uint64_t partition_id, struct read_plan *plan);
 /* Returns the offset of the first batch that was appended at or after the time, or UINT64_MAX if the cache cannot tell. */
 uint64_t row_cache_find_time(const struct shard_log *l, uint64_t partition_id, int64_t time_ms);
-void row_cache_forget(struct segment *s);

@@ -21,7 +21,7 @@
  * interleaved it touches only what it needs. Who goes on where an earlier fetch ended needs no
  * index until it meets such a distance without a batch of its partition.
  *
- * If the row cache (log/row-cache.h) knows the places of the batches, the fetch reads only those.
+ * If the row cache (log/read/row-cache.h) knows the places of the batches, the fetch reads only those.
  *
  * Where an index is missing or bad, a fetch that may block builds it anew from the segment and goes
  * on.
@@ -35,11 +35,10 @@
 #include "base/macro.h"
 #include "io/io.h"
 #include "log/entry.h"
+#include "log/read/result.h"
 
-struct pack;
 struct shard_log;
 struct store_query;
-struct store_result;
 
 /* Where a reader stands: a hint that saves the search; all zero: none. A hint that does not fit
  * (any more) costs time, never a message. */
@@ -55,18 +54,6 @@ struct log_position {
 };
 
 struct log_read;
-
-struct log_read_slice {
-        uint64_t index;
-        uint64_t term;
-        uint64_t base_offset;
-        int64_t append_time_ms;
-        int64_t not_before_ms;
-        int64_t expires_at_ms;
-        uint8_t priority;
-        bool is_hidden;     /* see log_read_hide() */
-        struct slice batch; /* shares the read's buffer */
-};
 
 #define LOG_READ_OVER_BYTES ((size_t) 1 << 20)
 
@@ -89,13 +76,15 @@ int shard_log_read(struct shard_log *l,
                    size_t max_bytes,
                    const struct log_position *hint,
                    struct log_read **ret);
+/* Lets one slice hold a run of batches (log/read/result.h). Call it before the read is filled or run. */
+void log_read_accept_runs(struct log_read *r);
 /* If the read needs evicted messages, calls @fill for them. Its result, which is like that of store_read(),
  * becomes that of log_read_run(). After 0, a search by time continues with the local messages.
  * Call it on the loop, before the read is run. Returns that result, or 0 if the read is local. */
 int log_read_fill(struct log_read *r,
                   int (*fill)(void *userdata,
                               const struct store_query *q,
-                              struct store_result *result),
+                              struct read_result *result),
                   void *userdata);
 /* Returns 0 if the read is local. Otherwise returns what log_read_run() will return, without any I/O. */
 int log_read_cold_result(const struct log_read *r);
@@ -161,7 +150,7 @@ int shard_log_find_time(struct shard_log *l,
                         uint64_t limit_offset,
                         struct log_read **ret);
 
-/* ---- Several reads at once (read-together.c) ---- */
+/* ---- Several reads at once (together.c) ---- */
 
 /* Larger batches are worth a system call each. */
 #define LOG_SMALL_BATCH_BYTES (32u * 1024u)
@@ -186,9 +175,12 @@ bool shard_log_locate(const struct shard_log *l,
                       uint64_t partition_id,
                       uint64_t offset,
                       struct log_layout *ret);
-/* Runs reads of such offsets, which may belong to different logs, until they hold @max_bytes. Scattered batches are read
- * in one pass over each file. Returns the result of log_read_run() for the first read. Each of the others has succeeded
- * if it has slices. Reads of the store need @may_block. */
+/* Starts to load the parts of sorted packs that log_reads_run() will read, so that the disk works while the first batches
+ * are verified. Blocks. */
+void log_reads_prefetch(struct log_read **reads, size_t n, size_t max_bytes);
+/* Runs reads, which may belong to different logs, until they hold @max_bytes. Scattered batches are read in one pass over
+ * each file. Returns the result of log_read_run() for the first read. Each of the others has succeeded if it has slices.
+ * Reads of the store need @may_block. */
 int log_reads_run(struct log_read **reads, size_t n, size_t max_bytes, bool may_block);
 
 struct log_scan;
@@ -222,6 +214,8 @@ DEFINE_CLEANUP(struct log_scan *, log_scan_free)
  * gap, the next call goes on behind it; -ENOMEM.
  */
 int log_scan_next(struct log_scan *s, struct entry *ret);
+/* Returns a hint for a read from @offset on, whose batch is in the entry that was returned last. */
+struct log_position log_scan_position(const struct log_scan *s, uint64_t offset);
 /* Whether bytes so far were bad, be it only around the entries, which were searched for then: nobody takes
  * such a file who is sent it (log/install.h). */
 bool log_scan_has_searched(const struct log_scan *s);

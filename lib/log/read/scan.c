@@ -7,7 +7,7 @@
  *      to_index.
  *  I2  Where indices are left out, -EBADMSG has been returned once before the entry behind the gap.
  */
-#include "log/reader.h"
+#include "log/read/reader.h"
 
 #include "base/alloc.h"
 #include "log/segments/cursor.h"
@@ -32,6 +32,7 @@ struct log_scan {
         bool is_open; /* the cursor is in segments[segment_i] */
         struct segment_cursor cursor;
         uint64_t n_bytes_before; /* read with cursors before this one */
+        uint64_t entry_pos;      /* of the last entry that was found */
         bool has_searched;
         /* Found, but behind a gap that has just been reported. */
         bool has_entry;
@@ -111,7 +112,6 @@ static void close_segment(struct log_scan *s) {
 static int find_entry(struct log_scan *s, struct entry *ret) {
         while (s->segment_i < s->n_segments) {
                 const struct scan_segment *g = s->segments + s->segment_i;
-                uint64_t pos;
                 int r;
 
                 if (!s->is_open) {
@@ -124,7 +124,7 @@ static int find_entry(struct log_scan *s, struct entry *ret) {
                         s->is_open = true;
                 }
 
-                r = segment_cursor_next(&s->cursor, s->verify, ret, &pos);
+                r = segment_cursor_next(&s->cursor, s->verify, ret, &s->entry_pos);
                 if (r == 0) {
                         close_segment(s);
                         continue;
@@ -191,6 +191,15 @@ int log_scan_next(struct log_scan *s, struct entry *ret) {
         s->next_index = e.index + 1;
         *ret = e;
         return 1;
+}
+
+struct log_position log_scan_position(const struct log_scan *s, uint64_t offset) {
+        return (struct log_position){
+                .segment_first_index = s->cursor.segment->header.first_index,
+                .generation = s->cursor.segment->header.generation,
+                .pos = s->entry_pos,
+                .offset = offset,
+        };
 }
 
 bool log_scan_has_searched(const struct log_scan *s) {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "log/row-cache.h"
+#include "log/read/row-cache.h"
 
 #include "base/alloc.h"
-#include "log/row-table.h"
+#include "log/read/row-table.h"
 #include "log/shard-log-internal.h"
 
 /* A scan reads about this much. A small cache scans less, and scales the thresholds that are derived from it. */
@@ -24,8 +24,9 @@ struct row_cache {
         size_t limit_bytes;
         uint64_t range_bytes;
         struct row_cache_stats stats;
-        struct list tables; /* the least recently used first */
-        bool is_thrashing;  /* the last table that had to make room had not paid off */
+        struct list tables;   /* the least recently used first */
+        bool is_thrashing;    /* the last table that had to make room had not paid off */
+        size_t found_segment; /* the number of the segment that a search has last ended in */
         struct io_timer timer;
         void (*on_scanned)(void *userdata);
         void *userdata;
@@ -109,24 +110,24 @@ static void table_insert(struct row_cache *c, struct segment *s, struct row_tabl
         }
 }
 
+static void segment_free_rows(struct segment *s) {
+        LIST_FOREACH(&s->rows->tables, t, struct row_table, of_segment)
+                table_remove(t);
+        s->rows = mem_free(s->rows);
+}
+
 /* Returns false if the segment cannot have rows. */
 static bool segment_add_rows(struct row_cache *c, struct segment *s) {
         if (!s->rows) {
                 s->rows = new0(struct segment_rows, 1);
                 if (!s->rows)
                         return false;
+                s->free_rows = segment_free_rows;
                 s->rows->cache = c;
                 map_init(&s->rows->extents, extent_compare);
                 list_init(&s->rows->tables);
         }
         return s->end_pos <= UINT32_MAX;
-}
-
-void row_cache_forget(struct segment *s) {
-        if (s->rows)
-                LIST_FOREACH(&s->rows->tables, t, struct row_table, of_segment)
-                        table_remove(t);
-        s->rows = mem_free(s->rows);
 }
 
 /* ---- Scans ---- */
@@ -243,20 +244,30 @@ static const struct row_extent *find_extent(const struct shard_log *l,
                                             uint64_t offset,
                                             size_t *ret_segment) {
         const struct row_extent key = { .partition_id = partition_id, .first_offset = offset };
+        struct row_cache *c = l->config.rows;
+        const struct row_extent *e;
 
-        if (!l->config.rows || list_is_empty(&l->config.rows->tables))
+        if (!c || list_is_empty(&c->tables))
                 return NULL;
+
+        /* The partitions of a fetch are usually in the same segment. */
+        *ret_segment = c->found_segment;
+        if (*ret_segment < l->n_segments && l->segments[*ret_segment]->rows) {
+                e = extent_of(map_find_le(&l->segments[*ret_segment]->rows->extents, &key),
+                              partition_id);
+                if (e && e->next_offset > offset)
+                        return e;
+        }
 
         for (size_t i = 0; i < l->n_segments; i++) {
                 const struct segment_rows *rows = l->segments[i]->rows;
-                const struct row_extent *e;
 
                 if (!rows)
                         continue;
                 e = extent_of(map_find_le(&rows->extents, &key), partition_id);
                 if (!e || e->next_offset <= offset)
                         e = extent_of(map_find_ge(&rows->extents, &key), partition_id);
-                *ret_segment = i;
+                *ret_segment = c->found_segment = i;
                 if (e)
                         return e;
         }

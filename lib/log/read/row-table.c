@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "log/row-table.h"
+#include "log/read/row-table.h"
 
 #include "base/alloc.h"
 #include "base/crc32c.h"

@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the batches of one partition from the store. The invariants are those of store.h. */
-#include "base/alloc.h"
-#include "batch/filler.h"
-#include "log/store/store.h"
+/* The invariants are those of log/store/store.h. */
+#include "log/read/store-read.h"
 
-#define BUF_BYTES_MIN ((size_t) 4 << 10)
-#define BUF_BYTES_MAX ((size_t) 256 << 10)
-#define SHARED_BYTES_MIN ((size_t) 8 << 10)
+#include "batch/filler.h"
+
 #define AHEAD_BYTES_MAX ((size_t) 1 << 20)
 /* After a shorter extent, the kernel's read-ahead would mostly bring other partitions from the disk. */
 #define SHORT_EXTENT_BYTES (UINT32_C(2) << 20)
@@ -15,109 +12,23 @@ struct reading {
         struct io *io;
         const struct store *store;
         const struct store_query *query;
-        struct store_result *result;
+        struct read_result *result;
         uint64_t next_offset;
         uint64_t end_offset;
-        size_t n_bytes;
-        const struct buf *shared; /* the last window that a slice shares */
         bool is_full;
         bool is_strict; /* pack_cursor.is_strict */
 };
 
-void store_result_done(struct store_result *result) {
-        for (size_t i = 0; i < result->n_slices; i++)
-                slice_done(&result->slices[i].batch);
-        mem_free(result->slices);
-        buf_unref(result->buf);
-        *result = (struct store_result){ 0 };
-}
-
-uint64_t store_result_next_offset(const struct store_result *result) {
-        const struct log_read_slice *last = result->slices + result->n_slices - 1;
-        const struct batch_header *h = (const struct batch_header *) last->batch.data;
-
-        return last->base_offset + be32_get(h->last_offset_delta) + 1;
-}
-
-size_t store_find(const struct store *s, uint64_t partition_id, uint64_t offset) {
-        size_t low = 0, high = s->n_packs;
-
-        /* Afterwards, low follows the last pack whose extent begins at or before the offset (I1). */
-        while (low < high) {
-                const size_t middle = low + (high - low) / 2;
-                const struct pack_extent *e = NULL;
-                size_t i;
-
-                for (i = middle; i < high && !e; i++)
-                        e = pack_extent(s->packs[i], partition_id);
-                if (e && e->first_offset <= offset)
-                        low = i;
-                else
-                        high = middle;
-        }
-
-        for (low -= low > 0; low < s->n_packs; low++) {
-                const struct pack_extent *e = pack_extent(s->packs[low], partition_id);
-
-                if (e ? e->next_offset > offset : store_may_have_lost(s, low, partition_id))
-                        break;
-        }
-        /* An unreadable pack cannot hold an offset that the next readable one begins with. */
-        for (size_t i = low; i < s->n_packs; i++) {
-                const struct pack_extent *e = pack_extent(s->packs[i], partition_id);
-
-                if (e)
-                        return e->first_offset <= offset ? i : low;
-        }
-        return low;
-}
-
-static int
-copy_batch(struct reading *g, const struct pack_row *row, const uint8_t *batch, struct slice *ret) {
-        struct store_result *result = g->result;
-        uint8_t *to;
-
-        if (!result->buf || row->n_bytes > result->buf->capacity - result->buf_bytes) {
-                const size_t n = MIN(MAX(g->n_bytes, BUF_BYTES_MIN), BUF_BYTES_MAX);
-
-                buf_unref(result->buf);
-                result->buf = buf_new(row->n_bytes > n / 4 || row->next_offset >= g->end_offset
-                                              ? row->n_bytes
-                                              : n);
-                if (!result->buf)
-                        return -ENOMEM;
-                result->buf_bytes = 0;
-                result->n_held_bytes += result->buf->capacity;
-        }
-
-        to = result->buf->data + result->buf_bytes;
-        memcpy(to, batch, row->n_bytes);
-        result->buf_bytes += row->n_bytes;
-        *ret = slice_of(result->buf, to, row->n_bytes);
-        return 0;
-}
-
-/* The slice shares @window, which holds the batch. If @window is NULL, the batch is copied. */
+/* The slice shares @window, which holds the batch. */
 static int
 add_slice(struct reading *g, const struct pack_row *row, const uint8_t *batch, struct buf *window) {
-        struct store_result *result = g->result;
-        struct slice bytes;
+        const struct log_read_slice slice =
+                store_slice_of(row, (struct slice){ window, batch, row->n_bytes });
 
-        if (!grow(result->slices, result->n_slices_allocated, result->n_slices + 1))
+        if (read_result_add(g->result, &slice) < 0)
                 return -ENOMEM;
-        if (window) {
-                if (window != g->shared)
-                        result->n_held_bytes += window->capacity;
-                g->shared = window;
-                bytes = slice_of(window, batch, row->n_bytes);
-        } else if (copy_batch(g, row, batch, &bytes) < 0)
-                return -ENOMEM;
-
-        result->slices[result->n_slices++] = store_slice_of(row, bytes);
-
-        g->n_bytes += row->n_bytes;
         g->next_offset = row->next_offset;
-        g->is_full = g->n_bytes >= g->query->max_bytes || g->next_offset >= g->end_offset ||
+        g->is_full = g->result->n_bytes >= g->query->max_bytes || g->next_offset >= g->end_offset ||
                      g->query->what != PACK_KEY_OFFSET;
         return 0;
 }
@@ -128,11 +39,13 @@ static int add_removed(struct reading *g, uint64_t to_offset, int64_t time_ms) {
 
         while (g->query->what == PACK_KEY_OFFSET && !g->is_full && g->next_offset < to_offset) {
                 const uint64_t n = MIN(to_offset - g->next_offset, FILLER_MESSAGES_MAX);
-                uint8_t batch[BATCH_HEADER_BYTES];
+                _cleanup_(buf_unrefp) struct buf *b = buf_new(BATCH_HEADER_BYTES);
                 int r;
 
-                filler_make(batch, n);
-                be64_store(batch, g->next_offset);
+                if (!b)
+                        return -ENOMEM;
+                filler_make(b->data, n);
+                be64_store(b->data, g->next_offset);
                 r = add_slice(g,
                               &(struct pack_row){
                                       .base_offset = g->next_offset,
@@ -140,8 +53,8 @@ static int add_removed(struct reading *g, uint64_t to_offset, int64_t time_ms) {
                                       .append_time_ms = time_ms,
                                       .n_bytes = BATCH_HEADER_BYTES,
                               },
-                              batch,
-                              /* window= */ NULL);
+                              b->data,
+                              b);
                 if (r < 0)
                         return r;
         }
@@ -165,20 +78,20 @@ static int
 take_row(struct reading *g, struct pack *p, struct pack_cursor *c, const struct pack_row *row) {
         const struct store_query *q = g->query;
         const uint8_t *batch;
-        bool is_dense;
         int r;
 
         r = add_removed(g, row->base_offset, row->append_time_ms);
         if (r < 0 || g->is_full)
                 return r;
         if (row->base_offset >= g->end_offset ||
-            (g->n_bytes > 0 && g->n_bytes + row->n_bytes > q->max_bytes + LOG_READ_OVER_BYTES)) {
+            (g->result->n_bytes > 0 &&
+             g->result->n_bytes + row->n_bytes > q->max_bytes + LOG_READ_OVER_BYTES)) {
                 g->is_full = true;
                 return 0;
         }
 
         /* A reader that wants few messages gets little read-ahead. */
-        c->ahead_bytes = MIN(q->max_bytes - MIN(q->max_bytes, g->n_bytes), AHEAD_BYTES_MAX);
+        c->ahead_bytes = MIN(q->max_bytes - MIN(q->max_bytes, g->result->n_bytes), AHEAD_BYTES_MAX);
         if (g->end_offset - row->base_offset < AHEAD_BYTES_MAX)
                 c->ahead_bytes = MIN(c->ahead_bytes,
                                      2 * (g->end_offset - row->base_offset) * row->n_bytes /
@@ -188,9 +101,7 @@ take_row(struct reading *g, struct pack *p, struct pack_cursor *c, const struct 
                 return meet_corruption(g, p, row->next_offset);
         if (r < 0)
                 return r;
-        /* Batches that are few or far apart are copied, so that they do not hold the whole window. */
-        is_dense = c->window_batch_bytes >= MAX(c->window->capacity / 4 * 3, SHARED_BYTES_MIN);
-        return add_slice(g, row, batch, is_dense ? c->window : NULL);
+        return add_slice(g, row, batch, c->window);
 }
 
 static int read_extent(struct reading *g, struct pack *p, const struct pack_extent *e) {
@@ -209,11 +120,13 @@ static int read_extent(struct reading *g, struct pack *p, const struct pack_exte
         if (pack_row_is_before(&summary, q->what, key))
                 return 0;
 
+        assert(p);
         pack_cursor_switch(c, p);
         c->is_strict = g->is_strict;
         c->is_random = !p->info.has_segment && e->n_bytes < SHORT_EXTENT_BYTES;
         if (g->store) /* the reads of the bucket are sized by its cache */
-                pack_cursor_expect(c, e, g->next_offset, g->end_offset, q->max_bytes - g->n_bytes);
+                pack_cursor_expect(
+                        c, e, g->next_offset, g->end_offset, q->max_bytes - g->result->n_bytes);
         c->n_bytes_read = 0;
         r = pack_cursor_seek(c, e, q->what, key);
         while (r >= 0 && !g->is_full && (r = pack_cursor_next(c, &row)) > 0)
@@ -228,7 +141,7 @@ int store_read_object(struct io *io,
                       const struct pack_extent *e,
                       bool may_lose,
                       const struct store_query *q,
-                      struct store_result *result) {
+                      struct read_result *result) {
         struct reading g = {
                 .io = io,
                 .query = q,
@@ -239,11 +152,11 @@ int store_read_object(struct io *io,
         };
         int r;
 
-        store_result_done(result);
+        read_result_done(result);
         r = e ? read_extent(&g, p, e) : 0;
         if (r >= 0)
                 r = add_removed(&g, g.end_offset, e ? e->last_time_ms : 0);
-        return result->n_slices > 0 ? 1 : r;
+        return read_result_finish(result) ?: r;
 }
 
 bool store_query_is_evicted(const struct store *s, const struct store_query *q) {
@@ -256,7 +169,7 @@ bool store_query_is_evicted(const struct store *s, const struct store_query *q) 
 int store_read(struct io *io,
                const struct store *s,
                const struct store_query *q,
-               struct store_result *result) {
+               struct read_result *result) {
         const uint64_t store_end = store_next_offset(s, q->partition_id);
         struct reading g = {
                 .io = io,
@@ -269,7 +182,7 @@ int store_read(struct io *io,
         struct pack *unreadable = NULL;
         int r = 0;
 
-        store_result_done(result);
+        read_result_done(result);
         if (g.next_offset >= g.end_offset)
                 return 0;
         if (store_query_is_evicted(s, q))
@@ -295,5 +208,5 @@ int store_read(struct io *io,
                 r = unreadable ? meet_corruption(&g, unreadable, store_end)
                                : add_removed(&g, store_end, s->last_time_ms);
 
-        return r < 0 ? r : result->n_slices > 0;
+        return r < 0 ? r : read_result_finish(result);
 }

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The places of all batches in a range of one segment, sorted by partition. Private to log/row-cache.c. */
+/* The places of all batches in a range of one segment, sorted by partition. Private to row-cache.c. */
 
 #include "base/map.h"
-#include "log/gather.h"
+#include "log/read/plan.h"
 #include "log/segments/cursor.h"
 
 /* The fields that neighboring batches of an entry have in common. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs the reads of several partitions together: log/reader.h. */
+/* Runs the reads of several partitions together: log/read/reader.h. */
 #include "base/alloc.h"
-#include "log/reader-internal.h"
+#include "log/read/reader-internal.h"
 #include "log/shard-log-internal.h"
 
 /* A plan ends with its pack, so a partition with fewer batches in each pack is read on its own. */
@@ -77,35 +77,42 @@ static bool plan_from_pack(struct log_read *r, struct pack_cursor *c) {
         return r->plan.n > 0;
 }
 
-static int gather_pack(struct log_read *r, struct read_plan **plans, size_t n) {
-        _cleanup_(io_file_unrefp) struct io_file *file = NULL;
-        const int k = io_open(r->io, r->planned_pack->data_path, IO_OPEN_READ, &file);
-
-        return k < 0 ? k : gather(&(struct gather_source){ .file = file }, plans, n);
-}
-
-static bool awaits_gather(const struct log_read *r) {
-        return r->plan.n > 0 && !r->plan.buf;
-}
-
-/* Gathers the plans in the file of the first read. @plans has room for @n. Returns false if that would block. After any other
- * failure, the plans are empty. */
+/* Gathers the plans in the file of the first read. @plans has room for @n. Returns false if that would block. */
 static bool
 gather_file(struct log_read **reads, size_t n, struct read_plan **plans, bool may_block) {
         struct log_read *first = reads[0];
         size_t n_plans = 0;
-        int k;
 
         for (size_t i = 0; i < n; i++)
-                if (awaits_gather(reads[i]) && reads[i]->planned_pack == first->planned_pack &&
+                if (reads[i]->plan.n > 0 && reads[i]->planned_pack == first->planned_pack &&
                     reads[i]->planned_segment == first->planned_segment)
                         plans[n_plans++] = &reads[i]->plan;
 
-        k = first->planned_pack ? gather_pack(first, plans, n_plans)
-                                : log_read_gather(first, plans, n_plans, may_block);
-        for (size_t i = 0; k < 0 && k != -EAGAIN && i < n_plans; i++)
-                read_plan_clear(plans[i]);
-        return k != -EAGAIN;
+        return log_read_gather(first, plans, n_plans, may_block);
+}
+
+void log_reads_prefetch(struct log_read **reads, size_t n, size_t max_bytes) {
+        _cleanup_(pack_cursor_done) struct pack_cursor c = { .io = reads[0]->io };
+
+        for (size_t i = 0; i < n && max_bytes > 0; i++) {
+                const struct log_read *r = reads[i];
+                size_t left = MIN(r->max_bytes, max_bytes);
+
+                for (uint64_t offset = r->key; r->store && left > 0 && offset < r->limit_offset;) {
+                        const struct pack *p;
+                        const struct pack_extent *e =
+                                find_extent(r->store, r->partition_id, offset, &p);
+                        size_t n_bytes;
+
+                        if (!e || p->info.has_segment)
+                                break;
+                        pack_cursor_switch(&c, p);
+                        n_bytes = pack_cursor_prefetch(&c, e, offset, left);
+                        left -= n_bytes;
+                        max_bytes -= n_bytes;
+                        offset = e->next_offset;
+                }
+        }
 }
 
 int log_reads_run(struct log_read **reads, size_t n, size_t max_bytes, bool may_block) {
@@ -123,11 +130,13 @@ int log_reads_run(struct log_read **reads, size_t n, size_t max_bytes, bool may_
                 assert(may_block || !r->store);
                 if (n_started > 0)
                         r->max_bytes = MIN(r->max_bytes, max_bytes - n_bytes);
-                if (r->store && !plan_from_pack(r, &cursor)) {
-                        const int k = log_read_run_store(r, &cursor);
+                if (r->store ? !plan_from_pack(r, &cursor)
+                             : may_block && r->plan.n == 0 && r->result.n_slices == 0) {
+                        const int k = r->store ? log_read_run_store(r, &cursor)
+                                               : log_read_run(r, may_block);
 
                         if (k < 0 && k != -EBADMSG)
-                                store_result_done(&r->stored);
+                                read_result_done(&r->result);
                         if (n_started == 0)
                                 result = k;
                 }
@@ -136,8 +145,8 @@ int log_reads_run(struct log_read **reads, size_t n, size_t max_bytes, bool may_
         pack_cursor_done(&cursor);
 
         for (size_t i = 0; i < n_started; i++)
-                if (awaits_gather(reads[i]) &&
+                if (reads[i]->plan.n > 0 &&
                     !gather_file(reads + i, n_started - i, plans, may_block))
                         return -EAGAIN;
-        return reads[0]->plan.buf ? 1 : result ?: log_read_run(reads[0], may_block);
+        return reads[0]->result.n_slices > 0 ? 1 : result ?: log_read_run(reads[0], may_block);
 }
