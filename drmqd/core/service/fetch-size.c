@@ -31,6 +31,7 @@ size_t fetch_size_adapt(const struct fetch *f) {
 
         n = round_has_used_disk(f->round) ? 2 * f->n_bytes : f->n_bytes / 4 * 3;
         n = MAX(n, MAX(FETCH_SMALL_BYTES, f->n_items * PARTITION_BYTES));
+        n = MAX(n, 2 * f->min_bytes);
         if (f->n_bytes >= FETCH_SMALL_BYTES / 2) /* this takes a system call */
                 n = MAX(n,
                         (size_t) MIN(io_stream_segments(c->stream).rtt_usec, USEC_PER_SEC / 10) *

@@ -4,8 +4,11 @@
 #include "base/alloc.h"
 #include "log/store/store.h"
 
-/* At this limit all spans are forgotten. */
+/* At this limit all spans are forgotten, but not so often that a request would scan a log repeatedly. */
 #define SPANS_MAX 131072u
+#define FORGET_USEC USEC_PER_MINUTE
+/* A scan may read this many times what the searches would otherwise look for through the index. */
+#define SCAN_FACTOR 32u
 /* A scan divides a log into about this many spans, unless they would be shorter than the minimum. */
 #define SPANS_PER_LOG 16384u
 #define SPAN_BYTES_MIN ((size_t) 8 << 10)
@@ -15,11 +18,11 @@ struct known_span {
         struct map_node node; /* by partition and end */
         uint64_t partition_id;
         struct timestamp_span span;
-        size_t n_bytes; /* while a scan extends it */
 };
 
 struct timestamps {
         struct map spans;
+        usec_t forget_usec;
         struct scanned {
                 uint64_t shard, index;
         } scanned[256]; /* by shard number, modulo their count */
@@ -84,20 +87,39 @@ const struct timestamp_span *spans_next(const struct timestamp_span *span) {
         return k && k->span.first == span->end ? &k->span : NULL;
 }
 
-void spans_add(struct broker *b, uint64_t partition_id, const struct timestamp_span *span) {
-        const struct timestamp_span *next = spans_find(b, partition_id, span->first);
+static bool make_room(struct broker *b) {
+        if (b->timestamps && b->timestamps->spans.n_nodes < SPANS_MAX)
+                return true;
+        if (b->timestamps && io_now(b->io) < b->timestamps->forget_usec)
+                return false;
 
-        if (next && next->first < span->end)
+        spans_forget(b);
+        b->timestamps = new0(struct timestamps, 1);
+        if (!b->timestamps)
+                return false;
+        map_init(&b->timestamps->spans, span_compare);
+        b->timestamps->forget_usec = usec_add(io_now(b->io), FORGET_USEC);
+        return true;
+}
+
+void spans_add(struct broker *b,
+               uint64_t partition_id,
+               const struct timestamp_span *span,
+               size_t min_bytes) {
+        const struct known_span key = { .partition_id = partition_id, .span.end = span->first };
+        const struct timestamp_span *next = spans_find(b, partition_id, span->first);
+        struct known_span *previous;
+
+        if ((next && next->first < span->end) || !make_room(b))
                 return; /* T1 */
-        if (b->timestamps && b->timestamps->spans.n_nodes >= SPANS_MAX)
-                spans_forget(b);
-        if (!b->timestamps) {
-                b->timestamps = new0(struct timestamps, 1);
-                if (!b->timestamps)
-                        return;
-                map_init(&b->timestamps->spans, span_compare);
-        }
-        (void) insert(&b->timestamps->spans, partition_id, span);
+
+        previous = span_of(map_find(&b->timestamps->spans, &key), partition_id);
+        if (previous && previous->span.n_bytes < min_bytes) {
+                previous->span.end = span->end;
+                previous->span.highest_ms = MAX(previous->span.highest_ms, span->highest_ms);
+                previous->span.n_bytes += span->n_bytes;
+        } else
+                (void) insert(&b->timestamps->spans, partition_id, span);
 }
 
 /* ---- Scans ---- */
@@ -107,26 +129,36 @@ static struct scanned *scanned_of(const struct broker *b, uint64_t shard) {
                              : NULL;
 }
 
-struct span_scan *
-span_scan_new(struct broker *b, struct shard *s, uint64_t after_index, uint64_t to_index) {
-        const struct scanned *scanned = scanned_of(b, s->number);
+struct span_scan *span_scan_new(struct broker *b,
+                                struct shard *s,
+                                uint64_t after_index,
+                                uint64_t to_index,
+                                uint64_t wanted_bytes) {
+        const struct scanned *scanned = make_room(b) ? scanned_of(b, s->number) : NULL;
+        const uint64_t first_index = shard_log_first_index(s->log);
+        uint64_t log_bytes;
         struct shard_log_stats stats;
         struct span_scan *x;
 
-        if (scanned && scanned->shard == s->number)
+        if (!scanned)
+                return NULL;
+        if (scanned->shard == s->number)
                 after_index = MAX(after_index, scanned->index);
-        after_index =
-                MAX(after_index,
-                    MAX(shard_log_store(s->log)->last_index, shard_log_first_index(s->log) - 1));
+        after_index = MAX(after_index, MAX(shard_log_store(s->log)->last_index, first_index - 1));
         to_index = MIN(to_index, shard_log_written_index(s->log));
-        x = after_index < to_index ? new (struct span_scan, 1) : NULL;
-        if (!x)
+        if (after_index >= to_index)
                 return NULL;
 
         shard_log_stats(s->log, &stats);
+        log_bytes = stats.n_bytes - stats.store_bytes;
+        if (wanted_bytes <
+            log_bytes / (to_index + 1 - first_index) * (to_index - after_index) / SCAN_FACTOR)
+                return NULL;
+        x = new (struct span_scan, 1);
+        if (!x)
+                return NULL;
         *x = (struct span_scan){
-                .span_bytes = MAX(SPAN_BYTES_MIN,
-                                  (size_t) ((stats.n_bytes - stats.store_bytes) / SPANS_PER_LOG)),
+                .span_bytes = MAX(SPAN_BYTES_MIN, (size_t) (log_bytes / SPANS_PER_LOG)),
                 .shard = s->number,
                 .to_index = to_index,
         };
@@ -145,7 +177,7 @@ static void scan_batch(struct span_scan *x, const struct entry_slice *s) {
             (uint64_t) v.base_offset != s->base_offset || (k && k->span.end > s->base_offset))
                 return; /* T1, T2 */
 
-        if (!k || k->span.end < s->base_offset || k->n_bytes >= x->span_bytes)
+        if (!k || k->span.end < s->base_offset || k->span.n_bytes >= x->span_bytes)
                 k = insert(&x->spans,
                            s->partition_id,
                            &(struct timestamp_span){
@@ -157,11 +189,10 @@ static void scan_batch(struct span_scan *x, const struct entry_slice *s) {
         if (!k)
                 return;
         k->span.end = (uint64_t) batch_next_offset(&v);
-        k->n_bytes += v.size;
+        k->span.n_bytes += v.size;
         if (v.n_records == 0 || batch_is_control(&v))
                 return;
         k->span.highest_ms = MAX(k->span.highest_ms, v.max_timestamp_ms);
-        k->span.is_bound |= (v.attributes & BATCH_TRANSACTIONAL) || s->expires_at_ms > 0;
 }
 
 void span_scan_run(struct span_scan *x) {
@@ -185,7 +216,7 @@ uint64_t span_scan_finish(struct broker *b, struct span_scan *x) {
         MAP_FOREACH(&x->spans, n) {
                 const struct known_span *k = CONTAINER_OF(n, struct known_span, node);
 
-                spans_add(b, k->partition_id, &k->span);
+                spans_add(b, k->partition_id, &k->span, x->span_bytes);
         }
         scanned = scanned_of(b, x->shard);
         if (scanned && (scanned->shard != x->shard || scanned->index < x->index))

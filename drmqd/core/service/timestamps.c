@@ -10,6 +10,7 @@
 #define SPAN_BYTES_MIN ((size_t) 2 << 20)
 /* For fewer searches, the indexes of their partitions are cheaper than a scan. */
 #define SCAN_SEARCHES_MIN 4u
+#define WASTE_FACTOR 4u
 
 /* Moves past an evicted extent without a match. Returns whether it did. */
 static bool
@@ -29,9 +30,9 @@ skip_cold(const struct partition *p, uint64_t evicted_offset, struct timestamp_s
 }
 
 static bool may_skip(const struct timestamp_search *t, const struct timestamp_span *span) {
-        /* The highest timestamp of a span that is partly deleted may no longer exist. */
-        return span && span->first <= t->offset && span->highest_ms < t->time_ms &&
-               !(t->wants_highest && (span->first < t->offset || (span->is_bound && t->reads_all)));
+        if (!span || span->first > t->offset || span->highest_ms >= t->time_ms)
+                return false;
+        return !t->wants_highest || (span->first == t->offset && span->end <= t->end_offset);
 }
 
 /* Moves past deleted messages and known spans without a match. Returns where the next read ends. */
@@ -48,7 +49,7 @@ static uint64_t skip(const struct broker *b,
                 t->offset = partition_next_live(p, MAX(t->offset, p->first_offset));
                 if (skip_cold(p, evicted_offset, t))
                         continue;
-                span = spans_find(b, p->id, t->offset);
+                span = t->wants_highest && t->reads_all ? NULL : spans_find(b, p->id, t->offset);
                 if (!may_skip(t, span)) {
                         dead = partition_dead_from(p, t->offset);
                         return MIN(t->end_offset,
@@ -58,7 +59,7 @@ static uint64_t skip(const struct broker *b,
                                                                  : span->end));
                 }
                 t->highest_ms = MAX(t->highest_ms, span->highest_ms);
-                t->has_guessed |= t->wants_highest && span->is_bound;
+                t->has_guessed |= t->wants_highest;
                 t->offset = span->end;
                 while (!t->wants_highest && may_skip(t, span = spans_next(span)))
                         t->offset = span->end;
@@ -120,25 +121,29 @@ static int hide_aborted(const struct state *state, struct timestamp_search *t) {
         return 1;
 }
 
-static int
-prepare_read(struct broker *b, struct shard *s, struct timestamp_search *t, uint64_t limit) {
+static int prepare_read(struct broker *b,
+                        struct shard *s,
+                        const struct partition *p,
+                        struct timestamp_search *t,
+                        uint64_t limit) {
         const struct timestamp_span *span = spans_find(b, t->partition_id, t->offset);
         const bool is_known = span && span->first <= t->offset;
         size_t n;
         int r;
 
-        if (t->span.end != t->offset || t->span_bytes == 0) {
+        if (t->span.end != t->offset || t->span.n_bytes == 0) {
                 t->span = (struct timestamp_span){ .first = t->offset,
                                                    .end = t->offset,
                                                    .highest_ms = -1 };
-                t->span_bytes = 0;
         }
         if (t->stage == TIMESTAMP_READ && log_read_slices(t->read, &n)->base_offset == t->offset)
                 return 1;
 
         timestamp_search_done(t);
-        t->wants_scan = !is_known &&
-                        t->offset >= store_next_offset(shard_log_store(s->log), t->partition_id);
+        t->shard = s->number;
+        if (!is_known && t->offset >= store_next_offset(shard_log_store(s->log), p->id))
+                t->unscanned_bytes = (t->end_offset - t->offset) *
+                                     (p->n_bytes / MAX(p->next_offset, UINT64_C(1)) + 1);
         r = shard_log_read(s->log,
                            t->partition_id,
                            t->offset,
@@ -177,10 +182,10 @@ static int step(struct broker *b, struct shard *s, struct timestamp_search *t) {
                 return r;
         if (t->store)
                 return 1;
-        if (t->span_bytes >= SPAN_BYTES_MIN) {
+        if (t->span.n_bytes >= SPAN_BYTES_MIN) {
                 if (!t->has_met_open)
-                        spans_add(b, t->partition_id, &t->span);
-                t->span_bytes = 0;
+                        spans_add(b, t->partition_id, &t->span, /* min_bytes= */ 0);
+                t->span.n_bytes = 0;
         }
 
         limit = p ? skip(b, s, p, t) : 0;
@@ -199,7 +204,7 @@ static int step(struct broker *b, struct shard *s, struct timestamp_search *t) {
                 t->offset = t->end_offset;
                 return 0;
         }
-        return prepare_read(b, s, t, limit);
+        return prepare_read(b, s, p, t, limit);
 }
 
 int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_search *t) {
@@ -290,7 +295,7 @@ static int search_read(struct timestamp_search *t, size_t *cost_bytes) {
                 if (r < 0 || t->found_ms >= 0)
                         return MIN(r, 0);
                 t->offset = t->span.end = (uint64_t) batch_next_offset(&v);
-                t->span_bytes += v.size;
+                t->span.n_bytes += v.size;
                 /* A header can promise a match that its records lack. Other jobs run before the next is decompressed. */
                 if (v.max_timestamp_ms >= t->time_ms && is_live && batch_codec(&v) != CODEC_NONE)
                         break;
@@ -302,27 +307,39 @@ void timestamp_search_done(struct timestamp_search *t) {
         t->read = log_read_free(t->read);
         t->store = store_unref(t->store);
         t->stage = TIMESTAMP_READING;
-        t->is_ready = t->wants_scan = false;
+        t->is_ready = false;
+        t->unscanned_bytes = 0;
 }
 
-static bool
-wants_scan_of(const struct broker *b, const struct timestamp_search *t, uint64_t shard) {
-        return t->is_ready && t->wants_scan && broker_shard_number(b, t->partition_id) == shard;
+static bool wants_scan(const struct timestamp_search *t, uint64_t shard) {
+        return t->unscanned_bytes > 0 && t->shard == shard;
 }
 
 void timestamp_job_prepare(struct broker *b, struct timestamp_job *j) {
-        for (struct timestamp_search *t = j->searches; !j->scan && t < j->searches + j->n; t++) {
-                struct shard *s;
-                size_t n = 0;
+        struct timestamp_search *const end = j->searches + j->n;
 
-                if (!t->wants_scan || broker_route(b, t->partition_id, &s) != DRMQ_ERROR_NONE)
+        for (struct timestamp_search *t = j->searches; !j->scan && t < end; t++) {
+                uint64_t n = 0, n_bytes = 0;
+                struct shard *s;
+
+                if (t->unscanned_bytes == 0 ||
+                    broker_route(b, t->partition_id, &s) != DRMQ_ERROR_NONE)
                         continue;
-                for (size_t i = 0; i < j->n && n < SCAN_SEARCHES_MIN; i++)
-                        n += wants_scan_of(b, j->searches + i, s->number);
-                if (n >= SCAN_SEARCHES_MIN)
-                        j->scan = span_scan_new(
-                                b, s, t->scanned_index, MIN(t->end_index, s->state->index));
                 j->scanned_shard = s->number;
+                for (struct timestamp_search *u = t; u < end; u++)
+                        if (wants_scan(u, s->number)) {
+                                n++;
+                                n_bytes += u->unscanned_bytes;
+                        }
+                if (n >= SCAN_SEARCHES_MIN)
+                        j->scan = span_scan_new(b,
+                                                s,
+                                                t->scanned_index,
+                                                MIN(t->end_index, s->state->index),
+                                                n_bytes);
+                for (struct timestamp_search *u = t; !j->scan && u < end; u++)
+                        if (wants_scan(u, s->number))
+                                u->unscanned_bytes = 0;
         }
 }
 
@@ -339,18 +356,29 @@ void timestamp_job_run(struct timestamp_job *j) {
              t++) {
                 if (!t->is_ready)
                         continue;
-                t->is_ready = t->wants_scan = false;
                 cursor.io = t->io;
                 t->error = t->store ? search_store(t, &cursor, &cost_bytes)
                                     : search_read(t, &cost_bytes);
+                t->is_ready = false;
+                t->unscanned_bytes = 0;
         }
 }
 
 void timestamp_job_finish(struct broker *b, struct timestamp_job *j) {
         const uint64_t index = j->scan ? span_scan_finish(b, j->scan) : 0;
+        bool has_wasted = false;
+
+        /* Wasteful reads fill the row cache. A read uses only the rows that existed when it was prepared, so those that have
+         * not run yet start again. */
+        for (struct timestamp_search *t = j->searches; t < j->searches + j->n; t++)
+                if (!t->is_ready)
+                        has_wasted |= t->read && log_read_bytes_read(t->read) >
+                                                         WASTE_FACTOR * log_read_bytes(t->read);
+                else if (has_wasted && t->stage == TIMESTAMP_READING && t->read)
+                        timestamp_search_done(t);
 
         for (struct timestamp_search *t = j->searches; j->scan && t < j->searches + j->n; t++)
-                if (wants_scan_of(b, t, j->scanned_shard)) {
+                if (wants_scan(t, j->scanned_shard)) {
                         t->scanned_index = index;
                         timestamp_search_done(t); /* its next step uses the new spans */
                 }

@@ -37,14 +37,13 @@ struct timestamp_search {
         int64_t now_ms;
         int64_t highest_ms;
         bool must_search_store; /* and the evicted messages, before any span is read */
-        /* A highest timestamp from the catalog or from a span may be that of a marker, or of an aborted message. If no message
+        /* A highest timestamp from the catalog or from a span may be that of a message that is gone. If no message
          * has it, the search starts over and reads them. */
         bool has_guessed, reads_all;
         struct store *store;
         struct log_read *read; /* after an error, the read that failed; may be NULL */
         size_t read_bytes;
         struct timestamp_span span;
-        size_t span_bytes;
         enum {
                 TIMESTAMP_READING,
                 TIMESTAMP_READ,
@@ -52,7 +51,9 @@ struct timestamp_search {
                 TIMESTAMP_HIDDEN
         } stage;           /* of that read */
         bool has_met_open; /* batches that may yet be aborted, so the span is not remembered */
-        bool wants_scan;   /* that read is of the Raft log, outside the known spans */
+        /* If that read is of the Raft log and outside the known spans: about how much of the partition is left. */
+        uint64_t unscanned_bytes;
+        uint64_t shard;
         uint64_t scanned_index, end_index;
 };
 

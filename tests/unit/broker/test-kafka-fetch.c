@@ -240,14 +240,14 @@ TEST(the_messages_of_a_run_are_counted) {
 }
 
 TEST(only_a_near_and_busy_consumer_of_cached_messages_gets_small_responses) {
-        const size_t large_bytes = 3 * FETCH_SMALL_BYTES;
+        const size_t large_bytes = 2 * FETCH_SMALL_BYTES;
         struct node n;
 
         begin(&n, 60, 100000);
-        ASSERT_LT(steady_bytes(&n, defaults, 1000), 2 * FETCH_SMALL_BYTES);
+        ASSERT_LT(steady_bytes(&n, defaults, 1000), large_bytes);
         ASSERT_GT(steady_bytes(&n, defaults, 100 * USEC_PER_MSEC), large_bytes);
-        ASSERT_GT(steady_bytes(&n, (struct limits){ 5 * MEGABYTE, 50 * MEGABYTE, MEGABYTE }, 1000),
-                  (size_t) 5 * MEGABYTE);
+        ASSERT_GT(steady_bytes(&n, (struct limits){ 4 * MEGABYTE, 50 * MEGABYTE, MEGABYTE }, 1000),
+                  (size_t) 4 * MEGABYTE);
         is_on_disk = true;
         ASSERT_GT(steady_bytes(&n, defaults, 1000), large_bytes);
         is_on_disk = false;
@@ -261,6 +261,16 @@ TEST(large_batches_are_read_ahead) {
 
         begin(&n, 60, 100000);
         (void) steady_bytes(&n, defaults, 1000);
+        ASSERT_GT(n.f.broker->n_ahead_reads, 0);
+        end(&n);
+}
+
+TEST(a_read_ahead_has_room_for_the_minimum_of_a_fetch) {
+        const struct limits limits = { 4 * MEGABYTE, 50 * MEGABYTE, MEGABYTE };
+        struct node n;
+
+        begin(&n, 1400, 4000);
+        ASSERT_GT(steady_bytes(&n, limits, 1000), limits.min_bytes);
         ASSERT_GT(n.f.broker->n_ahead_reads, 0);
         end(&n);
 }

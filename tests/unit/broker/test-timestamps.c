@@ -2,6 +2,7 @@
 /* Searches by timestamp in many partitions: their results, and the work that they share. */
 #include "base/random.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/timestamp-spans.h"
 #include "drmqd/core/shard/shard.h"
 #include "log/store/store.h"
 #include "proto/message.h"
@@ -254,6 +255,51 @@ TEST(the_highest_timestamp_is_not_that_of_an_expired_message) {
         broker_fixture_run(&n.f, 70 * USEC_PER_SEC);
         n.n_messages = MESSAGES / 2;
         ASSERT_EQ(search_all(&n, HIGHEST), 0);
+        end(&n);
+}
+
+TEST(the_highest_timestamp_is_not_that_of_a_later_or_a_compacted_message) {
+        const struct timestamp_span later = { .first = 0, .end = MESSAGES + 1, .highest_ms = 9000 };
+        const struct timestamp_span compacted = { .first = 0, .end = MESSAGES, .highest_ms = 9000 };
+        struct node n;
+
+        begin(&n, 1);
+        append(&n, MESSAGES, 0);
+        spans_add(n.f.broker, n.first, &later, 0);
+        spans_add(n.f.broker, n.first + 1, &compacted, 0);
+        ASSERT_EQ(search_all(&n, HIGHEST), 0);
+        end(&n);
+}
+
+TEST(repeated_scans_do_not_leave_short_spans) {
+        struct node n;
+        size_t n_spans = 0;
+
+        begin(&n, 1);
+        for (unsigned i = BATCH_MESSAGES; i <= MESSAGES; i += BATCH_MESSAGES) {
+                append(&n, i, 0);
+                ASSERT_EQ(search_all(&n, 5000), 0);
+        }
+        for (const struct timestamp_span *s = spans_find(n.f.broker, n.first, 0); s;
+             s = spans_next(s))
+                n_spans++;
+        ASSERT_GT(n_spans, 0);
+        ASSERT_LT(n_spans, MESSAGES / BATCH_MESSAGES / 2);
+        end(&n);
+}
+
+TEST(a_small_topic_does_not_scan_the_log_of_a_large_one) {
+        struct node n;
+        uint64_t large;
+
+        begin(&n, 1);
+        large = broker_client_topic(&n.c, "large", 1);
+        for (unsigned i = 0; i < 100; i++)
+                (void) broker_client_produce(&n.c, large, 1, 100000);
+        append(&n, BATCH_MESSAGES, 0);
+        n_read_bytes = 0;
+        ASSERT_EQ(search_all(&n, 0), 0);
+        ASSERT_LT(n_read_bytes, (uint64_t) 4 << 20);
         end(&n);
 }
 
