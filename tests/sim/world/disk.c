@@ -1646,12 +1646,20 @@ int sim_disk_flip_bit(struct sim_disk *d, const char *path, uint64_t pos, unsign
         return 0;
 }
 
+/* Whether the change writes the byte at @pos, or moves the end of the file across it. */
+static bool change_covers(const struct change *c, uint64_t pos) {
+        return (pos >= c->pos && pos - c->pos < c->n) ||
+               (pos < c->size_before) != (pos < c->size_after);
+}
+
 /* Whether it is gone for good: something else was written there, and synced. */
 static bool is_overwritten(const struct inode *i, const struct flip *f) {
         uint8_t byte;
 
-        return list_is_empty(&i->changes) &&
-               (image_get(&i->durable, &byte, 1, f->pos) == 0 || byte != f->byte);
+        LIST_FOREACH(&i->changes, c, struct change, link)
+                if (change_covers(c, f->pos))
+                        return false;
+        return image_get(&i->durable, &byte, 1, f->pos) == 0 || byte != f->byte;
 }
 
 bool sim_disk_has_flipped(struct sim_disk *d, const char *path_part) {

@@ -557,6 +557,31 @@ TEST(a_flipped_bit_is_known_until_it_can_come_back_no_more) {
         ASSERT_FALSE(sim_disk_has_flipped(d, "a"));
 }
 
+TEST(only_an_unsynced_change_of_its_byte_keeps_a_flipped_bit) {
+        _cleanup_(sim_disk_freep) struct sim_disk *d = NULL;
+        _cleanup_(io_file_unrefp) struct io_file *f = NULL;
+
+        ASSERT_OK(sim_disk_new(1, &d));
+        f = create_synced(d, "a", 'A', SECTOR);
+        ASSERT_OK(sim_disk_flip_bit(d, "a", 7, 0));
+        ASSERT_OK(io_pwrite(f, "A", 1, 7));
+        ASSERT_OK(io_fdatasync(f));
+        ASSERT_OK(io_pwrite(f, "B", 1, 6));
+        ASSERT_OK(io_pwrite(f, "B", 1, 8));
+        ASSERT_OK(io_pwrite(f, "B", 1, SECTOR));
+        ASSERT_FALSE(sim_disk_has_flipped(d, "a"));
+
+        /* These bits exist only in an unsynced write, and in the gap before another. */
+        ASSERT_OK(sim_disk_flip_bit(d, "a", 8, 0));
+        ASSERT_TRUE(sim_disk_has_flipped(d, "a"));
+        ASSERT_OK(io_pwrite(f, "A", 1, 8));
+        ASSERT_OK(io_fdatasync(f));
+        ASSERT_FALSE(sim_disk_has_flipped(d, "a"));
+        ASSERT_OK(io_pwrite(f, "B", 1, SECTOR + 9));
+        ASSERT_OK(sim_disk_flip_bit(d, "a", SECTOR + 8, 0));
+        ASSERT_TRUE(sim_disk_has_flipped(d, "a"));
+}
+
 TEST(a_replaced_name_has_no_flipped_bit_although_a_link_keeps_it) {
         _cleanup_(sim_disk_freep) struct sim_disk *d = NULL;
 
