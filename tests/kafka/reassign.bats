@@ -27,6 +27,18 @@ teardown() { cluster_teardown; }
         KAFKA=$DRMQ_BROKERS py_case reassign cancellation
 }
 
+@test "a node without a replica finds the leader while the destination of a move is down" {
+        drmqctl balance pause
+        py_case reassign begin_slow_move
+        cluster_kill 1
+        cluster_ask
+        cluster_until 60 eval 'drmqctl balance --json | jq -en "input | .nodes[0].state == \"down\""'
+        KAFKA=$(cluster_address 3)
+        py_case reassign move_is_reported
+        kc -P -t slow <<<kafka
+        drmq-send -b "$KAFKA" slow native
+}
+
 @test "a throttle limits the copy, and its removal keeps the operator's own limit" {
         FIRST_DATA=$(cluster_data 1) py_case reassign throttle
 }

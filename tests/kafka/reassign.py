@@ -68,6 +68,23 @@ def cancellation() -> None:
     assert reassign("single", None) == [85]
 
 
+def begin_slow_move() -> None:
+    """Starts to move a partition from node 2 to node 1, which takes a minute."""
+    drmqctl("topics", "create", "slow", "--replicas", "1")
+    assert reassign("slow", [2]) == [0]
+    until(lambda: moves("slow") == [] and replicas("slow") == [[2]])
+    subprocess.run(["drmq-send", "slow"], input=b"".join(os.urandom(5000).hex().encode() + b"\n" for _ in range(3000)),
+                   check=True)
+    drmqctl("config", "set", "cluster.throttle_bytes_per_second", "500K")
+    assert reassign("slow", [1]) == [0]
+    until(lambda: replicas("slow") == [[1, 2]])
+
+
+def move_is_reported() -> None:
+    assert moves("slow") == [([1, 2], [1], [2])], moves("slow")
+    assert metadata(Connection(), "slow").partitions[0].leader == 2
+
+
 BROKER = 4
 RATES = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"]
 DIRECTORY_RATE = "replica.alter.log.dirs.io.max.bytes.per.second"

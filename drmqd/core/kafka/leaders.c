@@ -133,29 +133,68 @@ int kafka_describe_topic(struct kafka_call *call, const struct topic *t, struct 
         return 0;
 }
 
-/* Asks one replica of the shard who leads it, unless one of them has been asked already. */
-static int ask_for_leader(struct kafka_call *call, const struct cluster_shard *s) {
+static bool may_ask(const struct kafka_call *call, uint64_t node_id) {
+        const struct kafka_shards *m = call->state;
+
+        for (const struct remote_view *v = m->views; v; v = v->next)
+                if (v->node_id == node_id)
+                        return false;
+        return node_id != datadir_identity(call->broker->datadir)->node_id &&
+               peers_is_up(call->broker->peers, node_id);
+}
+
+static int ask_for_view(struct kafka_call *call, uint64_t node_id) {
+        struct remote_view *v = kafka_new(call, struct remote_view, 1);
         struct kafka_shards *m = call->state;
-        struct remote_view *v;
-        unsigned i = 0;
 
-        for (v = m->views; v; v = v->next)
-                if (cluster_shard_has(s, v->node_id))
-                        return 0;
-        while (i < s->n_nodes && (!peers_is_up(call->broker->peers, s->nodes[i]) ||
-                                  s->nodes[i] == datadir_identity(call->broker->datadir)->node_id))
-                i++;
-        if (i == s->n_nodes)
-                return 0;
-
-        v = kafka_new(call, struct remote_view, 1);
         if (!v)
                 return -ENOMEM;
         v->next = m->views;
-        v->node_id = s->nodes[i];
-        v->reply = kafka_ask_for_shards(call, v->node_id);
+        v->node_id = node_id;
+        v->reply = kafka_ask_for_shards(call, node_id);
         m->views = v;
         return 0;
+}
+
+/* Asks one replica of the shard who leads it, unless one of them has been asked already. */
+static int ask_for_leader(struct kafka_call *call, const struct cluster_shard *s) {
+        const struct kafka_shards *m = call->state;
+
+        for (const struct remote_view *v = m->views; v; v = v->next)
+                if (cluster_shard_has(s, v->node_id))
+                        return 0;
+        for (unsigned i = 0; i < s->n_nodes; i++)
+                if (may_ask(call, s->nodes[i]))
+                        return ask_for_view(call, s->nodes[i]);
+        return 0;
+}
+
+static bool knows_all_members(const struct kafka_call *call) {
+        MAP_FOREACH(&broker_metadata_state(call->broker)->cluster.shards, i) {
+                const uint64_t number = CONTAINER_OF(i, struct cluster_shard, by_number)->number;
+                const struct shard *s = broker_find_shard(call->broker, number);
+
+                if (!(s && s->raft && raft_n_members(s->raft) > 0) &&
+                    !kafka_remote_shard_view(call, number))
+                        return false;
+        }
+        return true;
+}
+
+/* The placement of a shard that is moving names only its destinations. If those are down or have received
+ * nothing yet, the replicas are on other nodes. */
+static int ask_other_nodes(struct kafka_call *call) {
+        const struct kafka_shards *m = call->state;
+
+        if (knows_all_members(call))
+                return m->next(call);
+        MAP_FOREACH(&broker_metadata_state(call->broker)->cluster.nodes, i) {
+                const uint64_t id = CONTAINER_OF(i, struct cluster_node, by_id)->id;
+
+                if (may_ask(call, id) && ask_for_view(call, id) < 0)
+                        return -ENOMEM;
+        }
+        return kafka_then(call, m->next, KAFKA_REFRESH_USEC);
 }
 
 static int find_leaders(struct kafka_call *call) {
@@ -173,7 +212,7 @@ static int find_leaders(struct kafka_call *call) {
                 if (!broker_find_shard(b, s->number) && ask_for_leader(call, s) < 0)
                         return -ENOMEM;
         }
-        return kafka_then(call, m->next, KAFKA_REFRESH_USEC);
+        return kafka_then(call, ask_other_nodes, KAFKA_REFRESH_USEC);
 }
 
 int kafka_find_leaders(struct kafka_call *call, kafka_step_t next) {
