@@ -29,7 +29,7 @@ teardown() { cluster_teardown; }
 
 @test "a node without a replica finds the leader while the destination of a move is down" {
         drmqctl balance pause
-        py_case reassign begin_slow_move
+        py_case reassign begin_slow_move 2 1
         cluster_kill 1
         cluster_ask
         cluster_until 60 eval 'drmqctl balance --json | jq -en "input | .nodes[0].state == \"down\""'
@@ -37,6 +37,17 @@ teardown() { cluster_teardown; }
         py_case reassign move_is_reported
         kc -P -t slow <<<kafka
         drmq-send -b "$KAFKA" slow native
+}
+
+@test "a group reads and commits during a move between nodes other than its coordinator" {
+        local coordinator
+
+        drmqctl balance pause
+        coordinator=$(cluster_leader 0)
+        py_case reassign begin_slow_move $((coordinator % 3 + 1)) $(((coordinator + 1) % 3 + 1))
+        [ "$(kc -G readers -X auto.offset.reset=earliest -c 1 -q -f %o slow)" = 0 ]
+        drmqctl groups describe readers --json | jq -e '.positions[0].position == 1'
+        py -c 'import reassign; assert reassign.moves("slow"), "the move has ended first"'
 }
 
 @test "a throttle limits the copy, and its removal keeps the operator's own limit" {

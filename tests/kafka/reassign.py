@@ -68,16 +68,17 @@ def cancellation() -> None:
     assert reassign("single", None) == [85]
 
 
-def begin_slow_move() -> None:
-    """Starts to move a partition from node 2 to node 1, which takes a minute."""
+def begin_slow_move(source: str, destination: str) -> None:
+    """Starts to move a partition of one replica, which takes a minute."""
+    old, new = int(source), int(destination)
     drmqctl("topics", "create", "slow", "--replicas", "1")
-    assert reassign("slow", [2]) == [0]
-    until(lambda: moves("slow") == [] and replicas("slow") == [[2]])
+    assert reassign("slow", [old]) == [0]
+    until(lambda: moves("slow") == [] and replicas("slow") == [[old]])
     subprocess.run(["drmq-send", "slow"], input=b"".join(os.urandom(5000).hex().encode() + b"\n" for _ in range(3000)),
                    check=True)
     drmqctl("config", "set", "cluster.throttle_bytes_per_second", "500K")
-    assert reassign("slow", [1]) == [0]
-    until(lambda: replicas("slow") == [[1, 2]])
+    assert reassign("slow", [new]) == [0]
+    until(lambda: replicas("slow") == [[new, old]])
 
 
 def move_is_reported() -> None:

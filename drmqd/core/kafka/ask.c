@@ -162,6 +162,7 @@ const struct kafka_reply *kafka_ask(struct kafka_call *call, const struct kafka_
         struct broker *b = call->broker;
         const struct node_request q = {
                 .node_id = ask->node_id ?: b->shard_config.node_id,
+                .shard = ask->shard,
                 .type = ask->type,
                 .message = ask->message,
                 .table = ask->table,

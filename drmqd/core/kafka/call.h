@@ -74,6 +74,8 @@ struct kafka_ask {
         size_t table_bytes;
         /* The node that is to serve it; 0 for this one. peer_dispatch() must list the type. */
         uint64_t node_id;
+        /* The data shard that the node is expected to lead, or 0. A redirect updates node_call_find_leader(). */
+        uint64_t shard;
         /* Another connection of the same user on which this node is to run it; NULL: the call's. */
         struct conn *conn;
         /* Produce only: where each batch is in the Kafka request, which the native request then

@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/audit.h"
+#include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/kafka/transactions.h"
 #include "drmqd/core/node/route.h"
 
@@ -30,21 +31,12 @@ static bool may_retry(struct kafka_call *call) {
 
 static const struct kafka_reply *
 ask_leader(struct kafka_call *call, uint64_t shard, enum frame_type type, const void *message) {
-        const struct kafka_positions *job = call->state;
-        const struct cluster_shard *placement =
-                cluster_shard(&broker_metadata_state(call->broker)->cluster, shard);
-        const char *address;
-        uint64_t node_id = broker_leader(call->broker, shard, &address);
-
-        /* Without a replica of the shard, this node may not know its leader: try each replica. */
-        if (node_id == 0 && placement && placement->n_nodes > 0)
-                node_id = placement->nodes[(io_now(call->broker->io) - job->deadline_usec) /
-                                           KAFKA_RETRY_USEC % placement->n_nodes];
         return kafka_ask(call,
                          &(struct kafka_ask){
                                  .type = type,
                                  .message = message,
-                                 .node_id = node_id,
+                                 .node_id = node_call_find_leader(call->broker, shard),
+                                 .shard = shard,
                          });
 }
 
