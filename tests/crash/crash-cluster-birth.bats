@@ -35,7 +35,8 @@ is_half_born() { # NODE...
 
 @test "births that are killed anywhere succeed when they are repeated" {
         halves=0
-        for ((birth = 0; birth < BIRTHS; birth++)); do
+        # A kill interrupts the bootstrap only by chance, so the test continues until one has.
+        for ((birth = 0; birth < BIRTHS || (halves == 0 && birth < BIRTHS + 90); birth++)); do
                 mapfile -t ports < <(cluster_ports 3)
                 for i in 1 2 3; do
                         rm -rf "${cluster:?}/$i"
@@ -63,7 +64,7 @@ is_half_born() { # NODE...
                 cluster_check_numbers numbers 100
                 cluster_teardown
         done
-        echo "# $halves of $BIRTHS when some nodes belonged to the cluster, and one that was killed did not" >&3
+        echo "# $halves of $birth when some nodes belonged to the cluster, and one that was killed did not" >&3
         [ "$halves" -gt 0 ] # else it is no test
 }
 
