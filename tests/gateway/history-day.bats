@@ -17,7 +17,8 @@ teardown() { [ ! -e "$(drmqd_dir "$node")/pid" ] || stop_drmqd "$node" KILL; }
 is() { tee /dev/stderr | jq -es "$1"; }
 
 @test "a realistic day keeps its counts, failures and slow runs, and a flood of names harms only its own queue" {
-        "$BATS_TEST_DIRNAME/../bench/history-day.py" --runs 25000 --names 4000 --quiet-periods 0 --set history.max_size=3000K >figures 2>log ||
+        # The size of the statistics depends on the time of day. At this limit, they always lose resolution.
+        "$BATS_TEST_DIRNAME/../bench/history-day.py" --runs 25000 --names 4000 --quiet-periods 0 --set history.max_size=2600K >figures 2>log ||
                 cat log
         is '.[0] | all(.slow_runs_kept, .failures_kept, .day_counted, .day_in_histogram, .day_in_chart, .neighbor_kept; . == 1) and
                 .hour_counted >= 1 and .step_minutes[0] > 30 and .busiest_complete_minutes != null and .missing_since_then == 0 and
