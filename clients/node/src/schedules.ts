@@ -2,7 +2,7 @@
 // The schedules that an App defines with its tasks. Each is named APP.TASK, and has the App's name in a header.
 import { createHash } from "node:crypto";
 import { Client, type ScheduleOptions } from "./client.js";
-import { DrmqError, isRetriable } from "./errors.js";
+import { DrmqError, GatewayError, isRetriable } from "./errors.js";
 import { type Address, backoff } from "./gateway.js";
 import { APP_HEADER, encode, milliseconds } from "./values.js";
 
@@ -12,6 +12,7 @@ const PRUNE = "run the worker's command with --prune-schedules";
 
 type Log = (message: string) => void;
 type Wanted = { name: string; queue: string; data: object; options: ScheduleOptions };
+type Failure = { name: string; error: Error };
 type Stored = { name: string; topic: string; state: string; value?: string; headers?: Record<string, unknown>; no_overlap?: boolean };
 /** It is JSON, because the parent process of drmq-tasks-node gets a copy. */
 export type Schedules = { app?: string; group?: string; wanted: Wanted[] };
@@ -65,8 +66,9 @@ export function declareSchedules(schedules: Schedules, address: Address, sources
   }
 
   async function declare(client: Client): Promise<void> {
-    const failed = await reconcile(schedules, client, false, log);
-    declared = schedules.wanted.filter(({ name, queue }) => client.served.has(queue) && !failed.includes(name)).map(({ name }) => name);
+    // The gateway responds with 404 if a schedule is removed just after it was stored.
+    const rejected = (await reconcile(schedules, client, false, log)).filter(({ error }) => !(error instanceof GatewayError && error.status === 404));
+    declared = schedules.wanted.filter(({ name, queue }) => client.served.has(queue) && !rejected.some((one) => one.name === name)).map(({ name }) => name);
   }
 
   async function check(client: Client): Promise<void> {
@@ -88,15 +90,15 @@ export function declareSchedules(schedules: Schedules, address: Address, sources
   return checkSoon;
 }
 
-/** Returns the names of those that failed. Workers never prune, because they may be older than a schedule. */
-export async function reconcile({ app, wanted }: Schedules, client: Client, prunes: boolean, log: Log): Promise<string[]> {
+/** Returns those that failed. Workers never prune, because they may be older than a schedule. */
+export async function reconcile({ app, wanted }: Schedules, client: Client, prunes: boolean, log: Log): Promise<Failure[]> {
   const stored = await list(client);
   const owns = (row: Stored) => row.headers?.[APP_HEADER] === app && row.name.startsWith(`${app}.`);
-  const failed: string[] = [];
+  const failed: Failure[] = [];
   const complain = (verb: string, name: string) => (error: Error) => {
     if (isRetriable(error)) throw error;
     log(`Cannot ${verb} schedule ${name}: ${error.message}`);
-    failed.push(name);
+    failed.push({ name, error });
   };
 
   /** A schedule cannot change its queue. A temporary copy proves the new definition, and runs if a move fails. */

@@ -57,6 +57,25 @@ test("a worker that has seen no outage also notices a missing schedule", async (
     until(() => task.unschedule("shop.report").then(() => lines.some((line) => line.includes("shop.report is missing")))));
 });
 
+test("a worker notices a schedule that is removed while it is declared", async (t) => {
+  let isRemoved = false;
+  // The gateway reads a schedule back after storing it, and responds with 404 if it is gone by then.
+  const server = createServer((request, response) => {
+    if (request.method === "PUT") return void ((isRemoved = true), response.writeHead(404).end("{}"));
+    setTimeout(() => response.end('{"schedules":[],"messages":[]}'), 10);
+  }).listen(0, "127.0.0.1");
+  t.after(() => (server.close(), server.closeAllConnections()));
+  await once(server, "listening");
+  const program = `
+    const real = setInterval;
+    globalThis.setInterval = (call, ms) => real(call, Math.min(ms, 100));
+    const app = new (require("drmq").App)({ name: "shop", url: "http://127.0.0.1:${(server.address() as AddressInfo).port}" });
+    app.task("report", { cron: "0 3 1 1 *" }, () => {});
+    app.work();`;
+  await start(t, process.execPath, ["-e", program], { DRMQ_TEST_URL: "" }).says(/shop.report is missing/);
+  assert.ok(isRemoved);
+});
+
 // It needs a process in which no AsyncLocalStorage has been used. From Node 24, such a store has never lasted.
 test("a store that the first handler enters stays, unlike that of a hook", { skip: parseInt(process.versions.node) >= 24 }, async (t) => {
   const program = (hook: string, queue: string) => `
