@@ -54,7 +54,7 @@ int connect_error(const drmq_client *c, int r, const char *format, ...) {
 
 int drmq_nodes(drmq_client *c, const struct drmq_cluster_info **ret) {
         static struct drmq_cluster_node its[N_NODES];
-        static char addresses[N_NODES][8];
+        static char addresses[N_NODES][24];
         static struct drmq_cluster_info info;
 
         for (size_t i = 0; i < n_nodes; i++) {
