@@ -97,6 +97,7 @@ check-kafka: deps-kafka all build/kafka-node/installed
 # The files with long volumes in the suites that the release check otherwise runs only sanitized.
 .PHONY: check-volumes
 check-volumes: deps-kafka all build/kafka-node/installed
+	@tests/lib/rsyslog.sh build/rsyslog
 	$(call run_tests,$(shell grep -lw volume $(addsuffix /*.bats,tests/gateway tests/kafka tests/security)))
 
 .PHONY: check-sqs
