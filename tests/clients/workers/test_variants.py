@@ -175,7 +175,9 @@ def test_on_dead_runs_without_what_cannot_be_passed_on(shop, case):
     argument = '"' * 1_100_000 if case == "large_argument" else "small"  # escaping doubles it again
     message = {"value": json.dumps({"task": "fail", "args": [argument]}), "dedup_id": case}
     shop.queue._request("POST", "/topics/shop/produce", json.dumps(message | {"headers": {"before": "anna"} | headers}))
-    [dead] = shop.until(lambda: [line for line in lines(shop.directory / "dead") if f'"{case}"' in line])
+    file = shop.directory / "dead"
+    shop.until(lambda: any(f'"{case}"' in line for line in lines(file)) and file.read_text().endswith("\n"))
+    [dead] = [line for line in lines(file) if f'"{case}"' in line]
     dead = json.loads(dead)
     assert (dead["own_id"], dead["headers"]["before"], "count" in dead["headers"]) == (case, "anna", False)
     assert dead["args"] == ([] if case == "large_argument" else ["small"])
