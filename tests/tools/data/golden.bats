@@ -163,7 +163,7 @@ serves_store() { # NODE
         drmqctl log verify "$data"
         has_all --dir "$data"
 
-        start_drmqd_as stretches
+        as_of "$data" start_drmqd_as stretches # otherwise the finished job is old enough to be removed at once
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/stretches/socket
         has_all
         has_notes() { drmqctl clean status --json | jq -e '.packs == 4 and .old_pack_bytes > 0 and .deleted_age_usec > 0'; }
