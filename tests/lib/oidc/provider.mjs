@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // provider.mjs DIRECTORY: an OpenID Connect provider on loopback. ../oidc.bash starts it, and describes it.
-import { generateKeyPairSync, randomUUID } from "node:crypto";
+import { createPrivateKey, generateKeyPairSync, randomUUID } from "node:crypto";
 import { appendFileSync, existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
@@ -16,8 +16,11 @@ const file = `${directory}/settings.json`;
 const RESOURCE = "urn:drmq";
 const KEY_TYPES = { RS256: ["rsa", { modulusLength: 2048 }], PS256: ["rsa", { modulusLength: 2048 }], ES256: ["ec", { namedCurve: "P-256" }], EdDSA: ["ed25519"] };
 
+// Node 20 can hang if it collects garbage while it exports a generated key object, so the key is copied as PEM.
 function newKey(alg) {
-  return { ...generateKeyPairSync(...KEY_TYPES[alg]).privateKey.export({ format: "jwk" }), alg, kid: randomUUID(), use: "sig" };
+  const [type, options] = KEY_TYPES[alg];
+  const { privateKey } = generateKeyPairSync(type, { ...options, privateKeyEncoding: { type: "pkcs8", format: "pem" } });
+  return { ...createPrivateKey(privateKey).export({ format: "jwk" }), alg, kid: randomUUID(), use: "sig" };
 }
 
 // The settings survive a restart, so the provider comes back with the same address and keys.
