@@ -158,6 +158,14 @@ END
         [ "$("$python" greet.py)" = 'Hello, Ada' ]
 }
 
+@test "the task on the front page runs" {
+        cd "$BATS_TEST_TMPDIR"
+        block python 1 "$root/README.md" >tasks.py
+        read -ra worker < <(sed -n 's/.*start a worker: //p' tasks.py)
+        spawn "$app/site/bin/${worker[0]}" "${worker[@]:1}"
+        [ "$("$python" tasks.py)" = 'Welcomed Anna' ]
+}
+
 @test "both packages have the version of DRMQ" {
         version=$(sed -n 's/^VERSION := //p' "$root/Makefile")
         ls "$built/drmq-$version.tgz" "$built/drmq-$version-py3-none-any.whl"
