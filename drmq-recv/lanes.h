@@ -8,10 +8,12 @@
  *  I1  done <= next. Messages below done are finished, and only done is committed.
  *  I2  With a pipeline, it holds the output of the messages from the committed offset up to done. A lane
  *      whose output was discarded is never committed again.
+ *  I3  A name stands for one topic during the whole run. If that topic is deleted, the run fails.
  */
 
 #include "base/macro.h"
 #include "base/time.h"
+#include "drmq-recv/known-topics.h"
 #include "drmq-recv/pipeline.h"
 #include "drmq.h"
 
@@ -38,7 +40,9 @@ struct lane {
 struct lanes {
         drmq_client *client;
         const char *group, *member;
-        enum drmq_from from; /* for partitions without a committed offset */
+        struct known_topic *topics; /* the caller fills it, and lanes_done() frees it */
+        size_t n_topics;
+        enum drmq_from from; /* for partitions without a valid committed offset */
         int64_t from_value;
         usec_t timeout_usec;       /* of the client */
         struct pipeline *pipeline; /* NULL: there is no --to */
@@ -70,7 +74,8 @@ int lanes_drop_revoked(struct lanes *ls);
 int lanes_commit(struct lanes *ls);
 /* The same, but if the cluster does not respond by @deadline_usec, it leaves the commit for later. */
 int lanes_try_commit(struct lanes *ls, usec_t deadline_usec);
-/* Moves the lanes whose messages were removed by retention to the first available offset. */
+/* Call it after the consumer has reported -ERANGE. Moves the lanes whose messages were removed by retention
+ * to the first available offset, and fails if a partition has become shorter. */
 int lanes_skip_removed(struct lanes *ls);
 
 /* Delivers nothing more until @until_usec, and then continues at l->next. */
