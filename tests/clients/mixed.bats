@@ -31,7 +31,7 @@ spawn() {
 }
 
 block() { # LANGUAGE N [FILE]
-        awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "${3:-$root/docs/clients.md}"
+        awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "${3:-$root/docs/jobs/queues.md}"
 }
 
 @test "the guide's senders get results from the worker of the other language, over HTTPS with a private CA" {
