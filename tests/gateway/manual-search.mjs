@@ -25,7 +25,7 @@ const QUESTIONS = {
   "docker compose": "docs/containers.html#compose",
   "gossip_fanout": "man/drmq.conf.5.html#cluster.gossip_fanout",
   "send_many_async": "docs/reference/python.html#tasksend_many_async",
-  "JobInfo": "docs/reference/(python|node).html#JobInfo$",
+  "JobInfo": "docs/reference/(python|node).html#jobinfo$",
   "App.registerType": "docs/reference/node.html#appregistertype",
   "--max-memory": "docs/reference/drmq-tasks.html#drmq-tasks---max-memory",
   "drmq_producer_flush": "man/drmq_producer.3",
