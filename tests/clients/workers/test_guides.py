@@ -77,7 +77,7 @@ def test_the_history_shows_a_failed_task(drmq_node):
 
     names = {"__name__": "tasks"}
     exec(block(DEPLOYING, "python"), names)
-    commands = block(DEPLOYING, "sh", "drmqctl tasks") + block(DEPLOYING, "sh", "jobs history")
+    commands = re.search("(?m)^drmqctl tasks.*\n", DEPLOYING)[0] + block(DEPLOYING, "sh", "jobs history")
     drmq.Queue("shop-mail").send({"task": "tasks.welcome", "args": []})
     with names["app"].worker():
         until(lambda: any("TypeError" in line for line in output()))
