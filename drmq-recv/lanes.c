@@ -10,6 +10,7 @@
 #include "base/map.h"
 #include "cli/connect.h"
 #include "drmq-recv/last.h"
+#include "drmq-recv/topic-id.h"
 #include "drmq-recv/transient.h"
 
 #define PENDING_RETRY_USEC (100 * USEC_PER_MSEC)
@@ -175,6 +176,50 @@ static int lane_start(struct lanes *ls, struct lane *l) {
         return 0;
 }
 
+static void lane_revoke(struct lanes *ls, struct lane *l) {
+        ls->n_revoked += !l->is_revoked;
+        l->is_revoked = true;
+        lane_hold(ls, l, USEC_INFINITY);
+}
+
+static int forget_topic(struct lanes *ls, struct known_topic *t) {
+        if (!ls->waits)
+                return log_error_errno(-ENOENT, "Cannot receive: topic %s was deleted", t->name);
+        log_warning("Topic %s was deleted; a new topic of that name is read from the beginning",
+                    t->name);
+        t->n_partitions = 0;
+        FOREACH_LANE(ls, l) {
+                if (!streq(l->partition.topic, t->name))
+                        continue;
+                l->is_deleted = true;
+                lane_revoke(ls, l);
+        }
+        ls->wants_assignment = true;
+        return 1;
+}
+
+int lanes_check_topics(struct lanes *ls) {
+        bool has_changed = false;
+
+        for (struct known_topic *t = ls->topics; t < ls->topics + ls->n_topics; t++) {
+                uint64_t id;
+                int r = topic_id_look_up(ls->client, t->name, &id);
+
+                if (r < 0)
+                        return r;
+                r = t->first_id != 0 && id != t->first_id ? forget_topic(ls, t) : 0;
+                if (r < 0)
+                        return r;
+                has_changed |= r > 0;
+                t->first_id = id;
+        }
+        return has_changed;
+}
+
+static bool lanes_read_together(const struct lane *a, const struct lane *b) {
+        return streq(a->partition.topic, b->partition.topic) && a->is_deleted == b->is_deleted;
+}
+
 /* Does not log errors. */
 static int subscribe_once(struct lanes *ls) {
         _cleanup_(mem_freep) uint32_t *numbers = new0(uint32_t, ls->n + 1);
@@ -186,8 +231,10 @@ static int subscribe_once(struct lanes *ls) {
         for (size_t i = 0, n; r >= 0 && i < ls->n; i += n) {
                 const char *topic = ls->all[i].partition.topic;
 
-                for (n = 0; i + n < ls->n && streq(ls->all[i + n].partition.topic, topic); n++)
+                for (n = 0; i + n < ls->n && lanes_read_together(ls->all + i, ls->all + i + n); n++)
                         numbers[n] = ls->all[i + n].partition.partition;
+                if (ls->all[i].is_deleted)
+                        continue;
                 r = drmq_consumer_subscribe(ls->consumer, topic, numbers, n, DRMQ_FROM_END, 0);
                 for (size_t k = 0; r >= 0 && k < n; k++)
                         r = lane_start(ls, ls->all + i + k);
@@ -215,20 +262,14 @@ static int subscribe(struct lanes *ls) {
                         break;
                 }
                 /* The consumer finds a topic by its name, so it may have found a new one (I3). */
-                r = known_topics_check(ls->client, ls->topics, ls->n_topics);
-                if (r < 0 || !is_missing)
+                r = lanes_check_topics(ls);
+                if (r < 0 || (r == 0 && !is_missing))
                         break;
                 (void) usleep(PENDING_RETRY_USEC);
         }
         if (r < 0) /* its positions must not be committed */
                 ls->consumer = drmq_consumer_free(ls->consumer);
         return r;
-}
-
-static void lane_revoke(struct lanes *ls, struct lane *l) {
-        ls->n_revoked += !l->is_revoked;
-        l->is_revoked = true;
-        lane_hold(ls, l, USEC_INFINITY);
 }
 
 /* Moves the partitions that have no lane to the front of @ps, and returns their number. If a lane of the
@@ -286,8 +327,7 @@ int lanes_assign(struct lanes *ls,
         int n_new, r;
 
         /* The deletion of a topic raises the generation, also for a member without partitions. */
-        r = generation != ls->generation ? known_topics_check(ls->client, ls->topics, ls->n_topics)
-                                         : 0;
+        r = generation != ls->generation ? lanes_check_topics(ls) : 0;
         if (r < 0)
                 return r;
         n_new = revoke_others(ls, ps, n);

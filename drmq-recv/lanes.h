@@ -8,12 +8,11 @@
  *  I1  done <= next. Messages below done are finished, and only done is committed.
  *  I2  With a pipeline, it holds the output of the messages from the committed offset up to done. A lane
  *      whose output was discarded is never committed again.
- *  I3  A name stands for one topic during the whole run. If that topic is deleted, the run fails.
+ *  I3  The offsets of a deleted topic are never applied to a new topic of the same name.
  */
 
 #include "base/macro.h"
 #include "base/time.h"
-#include "drmq-recv/known-topics.h"
 #include "drmq-recv/pipeline.h"
 #include "drmq.h"
 
@@ -35,6 +34,14 @@ struct lane {
         bool is_revoked;             /* it goes once it is not busy */
         bool is_paused;              /* in the consumer */
         bool is_abandoned;           /* I2; it is also revoked */
+        bool is_deleted;             /* I3; it is also revoked */
+};
+
+/* The topic that was last found under a name on the command line. */
+struct known_topic {
+        const char *name;
+        uint64_t first_id;   /* of partition 0, which identifies the topic; 0: it does not exist */
+        size_t n_partitions; /* that existed at the start of the run */
 };
 
 struct lanes {
@@ -42,6 +49,7 @@ struct lanes {
         const char *group, *member;
         struct known_topic *topics; /* the caller fills it, and lanes_done() frees it */
         size_t n_topics;
+        bool waits; /* for a deleted topic to be created again; otherwise a deletion is an error */
         enum drmq_from from; /* for partitions without a valid committed offset */
         int64_t from_value;
         usec_t timeout_usec;       /* of the client */
@@ -55,10 +63,13 @@ struct lanes {
         usec_t assign_usec;     /* when pending offsets are requested again; 0: none was pending */
         uint64_t n_uncommitted; /* finished messages since the last commit */
         uint64_t n_discarded;   /* finished messages of abandoned lanes; the caller resets it */
-        bool wants_assignment;  /* to replace abandoned lanes; the caller resets it */
+        bool wants_assignment;  /* to replace abandoned or deleted lanes; the caller resets it */
 };
 
 void lanes_done(struct lanes *ls);
+
+/* Reports the topics that have been deleted, and revokes their lanes. Returns 1 if there was one. */
+int lanes_check_topics(struct lanes *ls);
 
 struct lane *lanes_find(const struct lanes *ls, const char *topic, uint32_t partition);
 /* Adds the lanes of an assignment and revokes the others. The topics must outlive @ls. Returns 1 if it

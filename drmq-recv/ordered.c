@@ -210,6 +210,9 @@ static bool take(struct ordered *o) {
         else if (n == -EIO) {
                 o->has_met_damage = true;
                 (void) connect_error(o->client, n, "Corrupt data");
+        } else if (n == -ENOENT || n == -ENXIO) {
+                log_warning("Waiting for a new assignment: %s", drmq_client_error(o->client));
+                fail(o, lanes_check_topics(&o->lanes));
         } else if (n < 0 && n != -ECANCELED)
                 fail(o, connect_error(o->client, n, "Cannot receive"));
         for (int i = 0; i < n && o->error == 0; i++)
@@ -394,6 +397,7 @@ static int follow_assignment(struct ordered *o) {
 static int look_at_topics(struct ordered *o) {
         const struct subscription_config *c = &o->config->topics;
 
+        o->lanes.waits = c->waits;
         o->lanes.topics = new0(struct known_topic, c->n_topics);
         if (!o->lanes.topics)
                 return log_oom();

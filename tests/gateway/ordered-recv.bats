@@ -193,41 +193,41 @@ EOF
         prints b
 }
 
-@test "every member fails if a topic is deleted, and the other topics keep their offsets" {
+@test "every member reports a deleted topic, and only one that reads to an end fails" {
         drmq-send "$topic" a
         drmq-send "$topic-other" b
-        member a --commit-interval 1h "$topic-other"
+        member a "$topic-other"
         wait_until has_lines a 2
-        kill -STOP "${pids[0]}"
-        member b # it has no partition yet
+        member b -n 5 # it has no partition yet
         wait_until described '.members == 2'
         drmqctl topics delete "$topic" --yes
         exits_with "${pids[1]}" 1
-        kill -CONT "${pids[0]}"
-        exits_with "${pids[0]}" 7
-        grep 'was deleted' a.err
         grep 'was deleted' b.err
-        run_timeout drmq-recv "$topic-other" -g "$group" --ordered -e --fail-if-empty
-        expect 3
+        wait_within 10 grep 'was deleted' a.err
+        drmq-send "$topic-other" c
+        wait_within 10 has_lines a 3
+        [ "$(sort a | xargs)" = 'a b c' ]
 }
 
-@test "a member fails if its topic is recreated, and leaves the new messages to its successor" {
+@test "a member reads a recreated topic from the beginning, also with --from end" {
         local options
 
-        for options in '--from beginning' '--exec cat' "--exec cat --to $topic-out"; do
-                seq 2 | drmq-send "$topic"
+        for options in '--commit-interval 1s' '--exec cat' "--exec cat --to $topic-out"; do
+                drmq-send "$topic" old
                 # shellcheck disable=SC2086 # several words
-                member a --lease 1min $options
-                wait_until described '.positions[0].position == 2'
+                member a --lease 1min --from end $options
+                wait_until described '.positions[0].position == 1'
                 kill -STOP "${pids[-1]}"
                 drmqctl topics delete "$topic" --yes
-                seq 3 5 | drmq-send "$topic"
+                seq 3 | drmq-send "$topic"
                 kill -CONT "${pids[-1]}"
-                exits_with "${pids[-1]}" 7
+                wait_until described '.positions[0].position == 3'
                 grep 'was deleted' a.err
-                rm a.err
-                run_timeout drmq-recv "$topic" -g "$group" --ordered -e
-                prints $'3\n4\n5'
+                kill "${pids[-1]}"
+                wait "${pids[-1]}"
+                [[ $options != *--to* ]] || all_of "$topic-out" >a
+                [ "$(tr -d '\n' <a)" = 123 ]
+                rm a a.err
                 drmqctl topics delete "$topic" --yes
         done
 }
