@@ -397,7 +397,7 @@ static int follow_assignment(struct ordered *o) {
 static int look_at_topics(struct ordered *o) {
         const struct subscription_config *c = &o->config->topics;
 
-        o->lanes.waits = c->waits;
+        o->lanes.waits = !o->config->exit_at_end;
         o->lanes.topics = new0(struct known_topic, c->n_topics);
         if (!o->lanes.topics)
                 return log_oom();
@@ -463,6 +463,8 @@ static int is_at_end(struct ordered *o) {
         if (!now)
                 return log_oom();
         r = drmq_ordered_peek_offsets(o->client, o->config->group, now, o->n_ends);
+        if (r == -ENXIO && lanes_check_topics(&o->lanes) < 0)
+                return r;
         if (r < 0)
                 return connect_error(o->client, r, "Cannot check for more messages");
         for (size_t i = 0; i < o->n_ends; i++)

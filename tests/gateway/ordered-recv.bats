@@ -193,20 +193,27 @@ EOF
         prints b
 }
 
-@test "every member reports a deleted topic, and only one that reads to an end fails" {
+@test "a member reports a deleted topic, and only one that reads to an end fails" {
         drmq-send "$topic" a
         drmq-send "$topic-other" b
-        member a "$topic-other"
+        member a -n 3 "$topic-other"
         wait_until has_lines a 2
-        member b -n 5 # it has no partition yet
-        wait_until described '.members == 2'
         drmqctl topics delete "$topic" --yes
-        exits_with "${pids[1]}" 1
-        grep 'was deleted' b.err
         wait_within 10 grep 'was deleted' a.err
         drmq-send "$topic-other" c
-        wait_within 10 has_lines a 3
+        exits_with "${pids[0]}" 0
         [ "$(sort a | xargs)" = 'a b c' ]
+
+        drmq-send "$topic" a b
+        member b -e --exec 'echo >started; until [ -e deleted ]; do sleep 0.05; done'
+        wait_until test -e started
+        drmqctl topics delete "$topic" --yes
+        touch deleted
+        wait_within 10 is_gone "${pids[1]}"
+        status=0
+        wait "${pids[1]}" || status=$?
+        [[ $status == [17] ]] # 7 if it had finished a message
+        grep "topic $topic was deleted" b.err
 }
 
 @test "a member reads a recreated topic from the beginning, also with --from end" {
