@@ -101,7 +101,8 @@ function withCount(error: GatewayError, earlier: object[], posted: number, total
   const results = Array.from({ length: total }, (_, i) => known[i] ?? null);
   const count = results.filter(Boolean).length;
   const invalid = /Invalid message (\d+), on line \d+(: .*) Nothing was sent\.$/s.exec(error.message);
-  const cause = invalid && earlier.length > 0 ? `${error.message.slice(0, invalid.index)}Invalid message ${earlier.length + Number(invalid[1])}${invalid[2]}` : error.message;
+  if (invalid && earlier.length === 0) return new GatewayError(error.message, error.status, { ...error.problem, count, results });
+  const cause = invalid ? `${error.message.slice(0, invalid.index)}Invalid message ${earlier.length + Number(invalid[1])}${invalid[2]}` : error.message;
   const doubtful = !invalid && (hasIds || error.retriable) ? earlier.length + posted - count : 0; // the gateway does not list the stored jobs if they have ids
   const detail = `${cause.replace(/\.$/, "")}. ${count} of the ${total} jobs were stored${doubtful > 0 ? `, and up to ${doubtful} more may be` : ""}`;
   return Object.assign(new GatewayError(detail, error.status, { ...error.problem, detail, count, results }), { retriable: error.retriable });

@@ -3,12 +3,14 @@
 //
 // A generator function does not run its body when it is called. A handler in the style of Bull, (job, done) => {},
 // reports its end through a callback, which this library does not pass. The number of parameters does not identify such
-// a handler, because a parameter may be unused or optional, so its source is examined. In doubt, a handler is accepted.
+// a handler, because a parameter may be unused or optional, so its source is examined. In doubt, a handler only gets
+// a warning. That includes every callback with an unusual name, because a minifier reuses names in inner functions.
 import { PermanentFailure } from "./errors.js";
+import { warnOnce } from "./values.js";
 
 type AnyHandler = (...args: never[]) => unknown;
 /** It applies if the handler gets at most `count` arguments. Unless it is certain, a returned promise disproves it. */
-type Flaw = { text: string; count: number; isCertain: boolean };
+type Flaw = { text: string; count: number; isCertain: boolean; onlyWarns?: boolean };
 
 const GENERATOR = "The handler is a generator function, whose body would never run. Use a plain or an async function";
 const COMMENTS_AND_STRINGS = /\/\/.*|\/\*[^]*?\*\/|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|`(?:\\.|[^`\\])*`/g;
@@ -42,10 +44,13 @@ function callbackFlaw(handler: AnyHandler): Flaw | undefined {
   const isBlock = whole.startsWith("{");
   const body = isAsync ? withoutAwaited(isBlock ? whole : "") : whole;
   const isCalledLater = has(`(=>|\\bfunction\\b)[^]*${name}\\s*\\(`, body);
-  const isPassedOn = !isAsync && ["done", "cb", "callback"].includes(last) && has(`[(,]\\s*${name}\\s*\\)`);
+  const hasUsualName = ["done", "cb", "callback"].includes(last);
+  const isPassedOn = !isAsync && hasUsualName && has(`[(,]\\s*${name}\\s*\\)`);
   if (isOptional || !(isCalledLater || isPassedOn)) return undefined;
-  const text = `The handler expects the callback "${last}", but gets none. Return a promise that settles when the work is done, for example with util.promisify`;
-  return { text, count: handler.length - 1, isCertain: isAsync || (isBlock && !has(`\\breturn\\b(?!\\s*(${name}\\s*\\(|[;}]))`)) };
+  const expects = `the callback "${last}", but gets none. Return a promise that settles when the work is done, for example with util.promisify`;
+  const hasOtherUse = has(`(?<!\\.(then|catch|finally)\\(\\s*)${name}(?![\\w$]|\\s*\\()`);
+  if (!hasUsualName || hasOtherUse) return { text: `The handler seems to expect ${expects}`, count: handler.length - 1, isCertain: false, onlyWarns: true };
+  return { text: `The handler expects ${expects}`, count: handler.length - 1, isCertain: isAsync || (isBlock && !has(`\\breturn\\b(?!\\s*(${name}\\s*\\(|[;}]))`)) };
 }
 
 function flawOf(handler: AnyHandler): Flaw | undefined {
@@ -65,14 +70,9 @@ export function guarded<Args extends unknown[]>(handler: (...args: Args) => unkn
     const applies = flaw && args.length <= flaw.count;
     if (applies && flaw.isCertain) throw new PermanentFailure(flaw.text);
     const value = handler(...args);
-    if (applies && typeof Object(value).then !== "function") throw new PermanentFailure(flaw.text);
+    if (!applies || typeof Object(value).then === "function") return value;
+    if (!flaw.onlyWarns) throw new PermanentFailure(flaw.text);
+    warnOnce("callback", flaw.text);
     return value;
   };
-}
-
-/** For the result of a handler, which may only wrap a generator function. Only a further step shows whether a generator has ended. */
-export async function checkExhausted(generator: Generator): Promise<void> {
-  if ((await generator.next()).done) return;
-  await generator.return(undefined);
-  throw new PermanentFailure("The handler has returned a generator that has not run to its end. Use a plain or an async function");
 }

@@ -4,12 +4,11 @@ import { inspect, types } from "node:util";
 import type { Client, NewMessage, SendOptions } from "./client.js";
 import type { Class } from "./codec.js";
 import { DrmqError, PermanentFailure, Retry, Snooze, SoftTimeout } from "./errors.js";
-import { checkExhausted } from "./handlers.js";
 import { isFromStop, signalsAreKnown } from "./programs.js";
 import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
 import type { Headers } from "./trace.js";
-import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, SCHEDULE_HEADER, UNSTORED, encode, encodeData, milliseconds, parseData } from "./values.js";
+import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, SCHEDULE_HEADER, UNSTORED, encode, encodeData, milliseconds, parseData, warnOnce } from "./values.js";
 
 export const RESULT_BYTES_MAX = 200_000;
 const PROGRESS_BYTES_MAX = 1024;
@@ -267,7 +266,7 @@ export class RunningJob implements Job<unknown> {
   async run(handler: () => unknown, convert = (value: unknown) => value): Promise<Outcome> {
     try {
       const returned = await handler();
-      if (typeof returned === "object" && types.isGeneratorObject(returned)) await checkExhausted(returned);
+      if (typeof returned === "object" && types.isGeneratorObject(returned)) warnOnce("generator", "A handler has returned a generator, which nothing runs. Its job counts as done");
       const result = this.#keep(returned, convert);
       this.#hasEnded = true;
       if (!this.#followUps) return { route: "ack", result };

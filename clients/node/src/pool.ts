@@ -4,8 +4,8 @@
 // A child gets short jobs in batches. It reports the start and the end of each with a blocking write, so the parent
 // knows exactly which jobs a dead child was running, and loses none of its outcomes.
 //
-// A child that may be about to be killed gets no further jobs. A job that passes its limit while the event loop is
-// blocked may only have waited for another job. Once the loop runs again, it gets one short extension.
+// A job that passes its limit while the event loop is blocked may only have waited for another job. Once the loop runs
+// again, it gets one short extension.
 import { type ChildProcess, spawn } from "node:child_process";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
@@ -44,8 +44,6 @@ class Child {
   readonly orders: Duplex;
   readonly queued = new Map<number, { job: HeldJob; startBy: number }>(); // by ticket
   readonly running = new Map<number, HeldJob>();
-  /** The tickets of the running jobs that were asked to stop. */
-  readonly stopping = new Set<number>();
   isReady = false;
   started = 0;
   isRetiring = false;
@@ -70,7 +68,7 @@ class Child {
   }
 
   get isAvailable(): boolean {
-    return this.isReady && !this.isRetiring && !this.isKilled && this.stopping.size === 0;
+    return this.isReady && !this.isRetiring && !this.isKilled;
   }
 
   send(order: Order): void {
@@ -175,7 +173,6 @@ export class Pool implements Runner {
           const reason = job.isCancelled ? "was cancelled" : `exceeded its time limit of ${timeout} ms`;
           job.stop = { reason, killAt: job.isCancelled || this.options.concurrency > 1 ? now + GRACE_MS : now };
           const mayExtend = !job.isCancelled && job.extendedUntil === undefined && child.running.size > 1;
-          child.stopping.add(ticket);
           child.send({ stop: ticket, reason, readBy: mayExtend ? clock() + HELD_UP_MS : undefined });
         }
         if (!job.stop || now < job.stop.killAt || child.isKilled) continue;
@@ -265,7 +262,6 @@ export class Pool implements Runner {
       case "held up": {
         const job = child.running.get(report[1]);
         if (!job || child.isKilled) return;
-        child.stopping.delete(report[1]);
         return void Object.assign(job, { stop: undefined, extendedUntil: performance.now() + Math.min(this.#policy(job).timeout ?? 0, GRACE_MS) });
       }
       case "late":
@@ -273,7 +269,6 @@ export class Pool implements Runner {
         const job = child.running.get(report[1]);
         if (!job) return;
         child.running.delete(report[1]);
-        child.stopping.delete(report[1]);
         if (report[0] === "end" && (report[2].result || report[2].followUps)) this.#policy(job); // in case the gateway rejects them
         if (report[0] === "end" && report[2].route === "release") {
           child.hasLeftovers ||= hasPrograms(child.process.pid ?? NaN);

@@ -10,10 +10,8 @@ const IDLE = [
   "function* (job) {}",
   "async function* (job) {}",
   "(function* (job) {}).bind(null)",
-  "(job) => (function* () { yield job; })()",
-  "async (job) => (async function* () { yield job; })()",
   "(job, done) => { setTimeout(() => done(new Error()), 1e9).unref(); }",
-  "function (job, finish) { setTimeout(function () { return finish(); }, 1e9).unref(); }",
+  "function (job, cb) { setTimeout(function () { return cb(); }, 1e9).unref(); }",
   "(job, done) => setTimeout(() => done(), 1e9).unref()",
   "(job, done) => { new Promise(() => {}).then(done); }",
   "async (job, done) => { await 1; setTimeout(() => done(), 1e9).unref(); }",
@@ -30,6 +28,11 @@ const WORKING = [
   "async (job, done) => { await Promise.resolve().catch((error) => done(error)); }",
   "async (job, done) => { try { await 1; } catch (error) { done(error); } }",
   "(job, done) => new Promise((done) => setTimeout(() => done()))",
+  "(job) => (function* () { throw job; })()",
+  "(job, onItem) => { [1].forEach((x) => { if (x > 0 && onItem) onItem(x); }); }",
+  "(job, cb) => { [1].forEach(() => { if (Boolean(cb)) cb(); }); }",
+  "(job, done) => { String(job, done); }",
+  "async (t) => { const p = new Promise((t, e) => { setTimeout(() => t(1)); }); await p; }",
   "() => { const rows = (function* () { yield 1; })(); [...rows]; return rows; }",
 ];
 const compile = (source: string) => (0, eval)(`(${source})`) as (...args: unknown[]) => unknown;
@@ -65,6 +68,8 @@ test("a value that does not arrive as it is gets one warning", async (t) => {
     ["await queue.send({ tags: [new Set([1])] })", /A Set or a Map/g],
     [`await queue.send(1, { keepResult: "1h" }); ${work("new Map([[1, 2]])")}`, /A Set or a Map/g],
     [`${raw("values3", '{"id":9007199254740993}')}; ${work()}`, /beyond 2\^53/g],
+    [`await queue.send(1); ${work("(function* () {})()")}`, /returned a generator/g],
+    ["await queue.send(1); const stop = new AbortController(); await queue.work((job, finish) => { stop.abort(); setTimeout(() => finish(), 1e9).unref(); }, { signal: stop.signal })", /seems to expect the callback/g],
     [`await queue.send([{}, "{}", " 9007199254740993", 2 ** 53, 1e20, 0.1 + 0.2], { delay: 0 }); ${work()}`, undefined],
   ];
   for (const [i, [code, warning]] of cases.entries()) {

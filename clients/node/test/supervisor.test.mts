@@ -154,11 +154,11 @@ describe("the supervised worker", { concurrency: 4 }, () => {
     assert.deepEqual(await results([job, await tasks.holds.failover.send("failover")]), [1, 1]);
   });
 
-  it("fails all jobs that are past their limit, and gives their child no others", async (t) => {
+  it("fails all jobs that are past their limit, and uses their child's other slots meanwhile", async (t) => {
     const jobs = [await tasks.overdue[0].send(), await tasks.overdue[1].send()];
     supervise(t, "--queues=overdue --concurrency=4");
     await started("asked");
-    assert.notEqual(await (await tasks.latecomer.send()).result(wait), lines("overdue")[0]);
+    assert.equal(await (await tasks.latecomer.send()).result(wait), lines("overdue")[0]);
     for (const job of jobs) await assert.rejects(job.result(wait), /exceeded its time limit/);
     assert.equal(lines("overdue").length, 2);
   });

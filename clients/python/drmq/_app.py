@@ -29,7 +29,7 @@ from ._job import Backoff, Job, Policy, UnknownTask, current, current_job
 from ._leases import Source
 from ._log import log
 from ._models import InvalidValue, Parameters, Typed
-from ._names import Definition, definition_of, is_repeated
+from ._names import Definition, definition_of, is_repeated, is_same
 from ._outbox_table import Connector
 from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
 from ._schedules import Schedules
@@ -654,6 +654,9 @@ class App:
         old = self._definitions.get(task.name) if task.name in self.tasks else None
         if old and is_repeated(old.definition, new.definition):
             new.identities.extend(old.identities)
+        elif old and is_same(old.definition.function, task.function, ignores_objects=True):
+            new.identities.extend(old.identities)
+            log.warning("Task %s is defined again with other objects, which all of its jobs now use", task.name)
         elif old:
             if old.is_scheduled:
                 raise ValueError(f"The task name {task.name!r} is already used by a scheduled function. {OWN_NAME}")
@@ -862,7 +865,7 @@ class App:
             try:
                 _orm.close_broken()
                 task = self._prepare(name, job)
-                job._keep(checked(self._call(task, job)), task._result.pack)
+                job._keep(checked(self._call(task, job), task.function), task._result.pack)
             except BaseException as raised:
                 error = raised
                 if task:

@@ -2,12 +2,14 @@
 """Calling a generator function does not run its body, so such a handler would succeed without doing its work."""
 
 import dis
+import functools
 import inspect
 import sys
 from types import AsyncGeneratorType, FunctionType, GeneratorType
 from typing import Any
 
 from ._errors import PermanentFailure
+from ._log import log
 
 ADVICE = "A handler must be a plain or an async function without yield"
 
@@ -20,6 +22,11 @@ def check_handler(handler: Any) -> None:
         raise TypeError(f"The handler is a generator function, whose body would never run. {ADVICE}")
 
 
+@functools.lru_cache(maxsize=100)
+def warn_once(text: str) -> None:
+    log.warning("%s", text)
+
+
 def is_unstarted(value: Any) -> bool:
     if type(value) is GeneratorType:
         return inspect.getgeneratorstate(value) == inspect.GEN_CREATED
@@ -30,14 +37,20 @@ def is_unstarted(value: Any) -> bool:
     return bool(frame.f_lasti < 0 or dis.opname[frame.f_code.co_code[frame.f_lasti]] == "RETURN_GENERATOR")
 
 
-def checked(value: Any) -> Any:
-    """Returns the value of a handler, unless it shows that the handler's body has not run.
+def checked(value: Any, handler: Any) -> Any:
+    """Returns the value of a handler, unless it shows that the handler's own body has not run.
 
-    A generator expression, or a generator of the standard library such as that of os.walk, is an ordinary value.
+    Any other function has run, so the generator that it returns only causes a warning. A generator expression, or a
+    generator of the standard library such as that of os.walk, is an ordinary value.
     """
-    if type(value) in (GeneratorType, AsyncGeneratorType) and is_unstarted(value):
-        frame: Any = value.gi_frame if type(value) is GeneratorType else value.ag_frame
-        package = str(frame.f_globals.get("__name__")).partition(".")[0]
-        if frame.f_code.co_name != "<genexpr>" and package not in sys.stdlib_module_names:
-            raise PermanentFailure(f"The body of the generator {value.__qualname__} has not run. {ADVICE}")
+    if type(value) not in (GeneratorType, AsyncGeneratorType) or not is_unstarted(value):
+        return value
+    text = f"The body of the generator {value.__qualname__} has not run"
+    for function in inspect.unwrap(handler), type(handler).__call__:
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise PermanentFailure(f"{text}. {ADVICE}")
+    frame: Any = value.gi_frame if type(value) is GeneratorType else value.ag_frame
+    package = str(frame.f_globals.get("__name__")).partition(".")[0]
+    if frame.f_code.co_name != "<genexpr>" and package not in sys.stdlib_module_names:
+        warn_once(f"{text}, although the job that returned it counts as done")
     return value

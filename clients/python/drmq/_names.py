@@ -5,11 +5,12 @@ import inspect
 import os
 import traceback
 from collections.abc import Callable
-from types import CodeType, FunctionType
+from types import CodeType, FunctionType, MethodType
 from typing import Any, NamedTuple
 
 DEPTH_MAX = 8  # of the functions in closures that are compared
 UNSET = object()
+PLAIN = str, bytes, int, float, type(None)
 
 
 class Definition(NamedTuple):
@@ -43,16 +44,24 @@ def captured(function: FunctionType) -> list[object]:
     return values
 
 
-def is_same(old: object, new: object, depth: int = 0) -> bool:
-    """Two calls of a factory give the same function if it captures equal values."""
+def is_same(old: object, new: object, depth: int = 0, ignores_objects: bool = False) -> bool:
+    """Two calls of a factory give the same function if it captures equal values.
+
+    With `ignores_objects`, only code and plain values count, because each call of an app's factory makes new objects.
+    """
     if old is new or new is UNSET or depth > DEPTH_MAX:
         return True
     try:
         if type(old) is FunctionType and type(new) is FunctionType:
             pairs = zip(captured(old), captured(new), strict=True)
-            return old.__code__ is new.__code__ and all(is_same(*pair, depth + 1) for pair in pairs)
+            return old.__code__ is new.__code__ and all(is_same(*pair, depth + 1, ignores_objects) for pair in pairs)
         if type(old) is type(new) and hasattr(old, "__wrapped__"):  # a task, or a function with a cache
-            return is_same(old.__wrapped__, new.__wrapped__, depth + 1)  # type: ignore[attr-defined]
+            inner = old.__wrapped__, new.__wrapped__  # type: ignore[attr-defined]
+            return is_same(*inner, depth + 1, ignores_objects)
+        if ignores_objects and type(old) is MethodType and type(new) is MethodType:
+            return is_same(old.__func__, new.__func__, depth + 1, ignores_objects)
+        if ignores_objects and not isinstance(old, PLAIN):
+            return True
         return bool(old == new)
     except Exception:  # some values, such as arrays, cannot be compared
         return False

@@ -149,7 +149,10 @@ def count_stored(error: GatewayError, earlier: list[dict[str, Any]], posted: int
     results = [*earlier, *own, *[None] * (total - len(earlier) - len(own))]
     count = total - results.count(None)
     text = str(error)
-    if (invalid := INVALID_MESSAGE.search(text)) and earlier:
+    if invalid := INVALID_MESSAGE.search(text):
+        if not earlier:
+            error.problem = error.problem | {"count": count, "results": results}
+            return
         text = f"{text[:invalid.start()]}Invalid message {len(earlier) + int(invalid[1])}{invalid[2]}"
     text = f"{text.rstrip('.')}. {count} of the {total} jobs were stored"
     if not invalid and (has_ids or error.retriable) and None in own:  # with ids, the gateway lists no stored jobs

@@ -3,7 +3,6 @@
 
 A job that is cancelled or exceeds its time limit is asked to stop, and its child is killed if it does not. If a child
 ends with several jobs, and none is known to be the cause, all keep their attempt and run again, one to a child.
-A child that may be about to be killed gets no further jobs.
 
 A job that passes its limit while the event loop is blocked may only have waited for another job. Once the loop runs
 again, it gets one short extension.
@@ -43,7 +42,7 @@ class SharedChild:
 
     def is_open(self) -> bool:
         is_reserved = len(self.jobs) == 1 and next(iter(self.jobs.values()))[0]._is_isolated
-        return not (self.is_retiring or is_reserved or self.stopping) and self.blocked_seconds() < BLOCKED_SECONDS
+        return not (self.is_retiring or is_reserved) and self.blocked_seconds() < BLOCKED_SECONDS
 
     def started(self) -> list[Job]:
         return [job for serial, (job, index) in self.jobs.items() if self.slots[index][RUNNING] == serial]

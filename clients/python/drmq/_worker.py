@@ -145,7 +145,7 @@ class Worker(LeaseHolder):
         with job._span(job.queue):
             _orm.close_broken()
             value = _loop.finish_handler(self._handler(job._begin()), job)  # a lambda may call an async function
-            job._keep(checked(value))
+            job._keep(checked(value, self._handler))
 
     def _run_jobs(self) -> None:
         _loop.this_thread.borrowed = self._loop
@@ -172,7 +172,7 @@ class Worker(LeaseHolder):
             job._since = time.monotonic()
             with job._span(job.queue):
                 value: Any = self._handler(job._begin())
-                job._keep(checked(await job._await(value)))
+                job._keep(checked(await job._await(value), self._handler))
 
         def on_done(task: asyncio.Task[None]) -> None:
             del self._tasks[job]

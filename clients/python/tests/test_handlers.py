@@ -47,11 +47,13 @@ def awaitable(_: object) -> Any:
     yield
 
 
-IDLE = [lambda value: plain(value), lambda value: asynchronous(value), returning]
-WORKING = [exhausted, exhausted_async, awaitable, lambda _: (n for n in range(3)), lambda _: os.walk(".")]
+IDLE: list[Any] = [functools.wraps(plain)(lambda value: plain(value)), functools.partial(asynchronous)]
+WORKING: list[Any] = [
+    returning, exhausted, exhausted_async, awaitable, lambda _: (n for n in range(3)), lambda _: os.walk("."),
+]
 
 
-@pytest.mark.parametrize("function", [plain, asynchronous, *IDLE])
+@pytest.mark.parametrize("function", [plain, asynchronous, IDLE[0]])
 def test_a_generator_task_fails(drmq_capture: Capture, function: Any) -> None:
     drmq.App().task(function).send(1)
     with pytest.raises(drmq.PermanentFailure, match="has not run"):
@@ -62,6 +64,14 @@ def test_a_generator_task_fails(drmq_capture: Capture, function: Any) -> None:
 def test_a_task_may_return_a_generator(drmq_capture: Capture, function: Any) -> None:
     drmq.App().task(function).send(1)
     assert len(drmq_capture.run()) == 1
+
+
+def test_a_returned_generator_gets_one_warning(drmq_capture: Capture, caplog: pytest.LogCaptureFixture) -> None:
+    def rows() -> Iterator[int]:
+        yield 1
+
+    drmq.App().task(lambda _: rows()).send_many([1, 2])
+    assert len(drmq_capture.run()) == 2 and caplog.text.count("has not run") == 1
 
 
 @pytest.mark.usefixtures("drmq_node")
@@ -105,6 +115,21 @@ def test_a_job_never_runs_another_function(
     scheduled(functions[0])
     with pytest.raises(ValueError, match="already used by a scheduled function"):
         scheduled(functions[1])
+
+
+def test_a_factory_may_run_again_with_new_objects(drmq_capture: Capture, caplog: pytest.LogCaptureFixture) -> None:
+    app = drmq.App(name="shop")
+
+    class Site:
+        def __init__(self) -> None:
+            self.tasks: list[Any] = [app.task(self.deliver), app.task(every="1h")(lambda: bool(self))]
+
+        def deliver(self) -> None:
+            pass
+
+    for task in Site().tasks + Site().tasks:
+        task.send()
+    assert len(drmq_capture.run()) == 4 and "defined again with other objects" in caplog.text
 
 
 def test_a_task_may_be_defined_again(

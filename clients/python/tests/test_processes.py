@@ -305,12 +305,12 @@ def send_limited(name: str, *args: object) -> drmq.SentJob:
     return drmq.Queue("tasks").send({"task": name, "args": args}, keep_result="1h")
 
 
-def test_all_jobs_past_their_limit_fail_and_their_child_gets_no_others(start: Start) -> None:
+def test_all_jobs_past_their_limit_fail_and_the_other_slots_stay_in_use(start: Start) -> None:
     Path("limited.py").write_text(LIMITED)
     hanging = [send_limited("1s"), send_limited("2s")]
     start("-m", "drmq", "limited", "--processes=1", "--concurrency=4")
     until(lambda: lines("asked"))
-    assert send_limited("pid").result(WAIT) not in lines("hung")
+    assert send_limited("pid").result(WAIT) in lines("hung")
     for job in hanging:
         with pytest.raises(drmq.JobFailed, match="ran for longer"):
             job.result(WAIT)
