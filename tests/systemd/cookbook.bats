@@ -103,7 +103,7 @@ run_schedule() {
         run -6 as_user carl drmq-recv root.backup -g cron -e
         run -6 as_user carl drmqctl groups pause cron
         run -6 drmq-send -b 127.0.0.1:9092 root.backup /etc
-        [ -z "$(all_of root.backup)" ]
+        prints_nothing all_of root.backup
 }
 
 @test "cron: per_key = 1 does not limit the group workers" {
@@ -147,7 +147,7 @@ has_mails() { [ "$(mails)" -ge "$1" ]; }
 
         systemctl stop drmq-worker@cron-mail
         [ "$(mails)" -eq 3 ]
-        [ -z "$(drmq-recv dlq.cron.root.backup --peek -g cron-mail)" ]
+        prints_nothing drmq-recv dlq.cron.root.backup --peek -g cron-mail
         run -2 cook cron 5
         [[ $output == *'CRITICAL'*'dead 3'* ]]
 }
