@@ -164,6 +164,7 @@ help:
 	@echo 'make                      everything, to build/bin and build/lib'
 	@echo 'make dashboard            install what the dashboard needs, and build it; DASHBOARD=debian, npm or no'
 	@echo 'make manual               the guides, examples and man pages as a searchable offline site, to build/manual'
+	@echo 'make library-reference    regenerate docs/reference from the Python and Node packages'
 	@echo 'make run, make stop       install what is missing, build, start a node and a gateway, pipe a file through; stop both'
 	@echo 'make run NODES=3          three nodes, whose leader is killed under load; a minute, nothing stays'
 	@echo 'make check                install what is missing, run the tier "check" of tests/tiers:'
@@ -223,7 +224,7 @@ clean:
 
 # What pkg-config says, asked once. Where a library is missing, the goals that promise to install it do; the others name it.
 installing_goals := check check-mirror check-gateway check-kafka check-sqs check-clients check-matrix check-model check-bystanders check-reference check-interop lint-interop check-unit check-raft check-sim check-tools check-crash check-cold check-storage check-cluster check-security check-upgrade check-systemd check-containers check-seeds check-new-seeds check-runner check-volumes check-threads check-valgrind coverage fuzz lint soak soak-real soaker
-ifneq ($(filter-out clean help manual format clients dashboard dashboard-files build/web/% run stop deb dist uninstall check-release check-package check-optimized check-ports check-ports-% portable portable-% build/glibc/% release-files install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out clean help manual library-reference format clients dashboard dashboard-files build/web/% run stop deb dist uninstall check-release check-package check-optimized check-ports check-ports-% portable portable-% build/glibc/% release-files install-monitoring install-systemd deps-%,$(or $(MAKECMDGOALS),all)),)
 include $(B)/packages.mk
 endif
 

@@ -1,16 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
 /*
- * Holds back everything that ends a job on the target until the target has the messages that followed the job. A
- * *snapshot* consists of the source's groups, marks, job records and first offsets.
+ * A job often leads to other messages, such as a retry, a result or a follow-up job. If the target recorded the job
+ * as finished before it had those messages, a failover would lose them. The mirror therefore reads the progress of
+ * jobs first, and writes it to the target only after it has copied the messages that existed by then.
  *
- *  H1  A snapshot is written only when all topics that are being copied have reached their *cut*: the end offsets
- *      that were read after the snapshot.
- *  H2  A queue deletes finished jobs, so the copy may find a gap below the cut. What followed those jobs may lie
- *      beyond the cut, or in a new topic, so the topics and the cut are read again.
- *  H3  There is one snapshot at a time, and a newer one does not replace it. It would never be written under lag.
- *  H4  Under lag, a busy queue has a gap below every new cut. The source is then asked to postpone its deletions.
- *  H5  With -e, an open transaction is no failure. The snapshot is then written without the queues that must wait.
+ * Terms:
+ *  snapshot   the state of the source's groups, its marks, its job records and its first offsets, kept in memory
+ *  cut        the end offsets of the source's partitions, read after the snapshot was taken
+ *  gap        offsets that the source deleted before they were copied
+ *  companion  a topic that the broker keeps for a queue, such as its dead letters (base/companions.h)
+ *
+ *  H1  A snapshot is written only after every topic that is being copied has been copied up to those end offsets.
+ *  H2  A queue deletes finished jobs, so there may be a gap below an end offset. The messages that the deleted jobs
+ *      led to may have later offsets, or be in a new topic. The list of topics and the end offsets are then read again.
+ *  H3  There is one snapshot at a time. If newer ones replaced it, a lagging mirror would never write any.
+ *  H4  If the mirror lags, a busy queue has a new gap each time that the end offsets are read again. The mirror then
+ *      asks the source to postpone its deletions.
+ *  H5  With -e, an open transaction in the source is not an error. The snapshot is written without the queues whose
+ *      progress may depend on messages after the start of that transaction.
  */
 
 #include "base/alloc.h"
@@ -18,9 +26,11 @@
 #include "base/logging.h"
 #include "drmq-mirror/mirror.h"
 
-/* The numbers of cuts of one snapshot from which H4 applies, cut_moves() is selective, and it counts as stuck. */
+/* After the end offsets have been read this many times for one snapshot, the source is asked to postpone deletions (H4). */
 #define CUTS_POSTPONING 2u
+/* After this many times, only the end offsets of some partitions are updated; see cut_moves(). */
 #define CUTS_SELECTIVE 6u
+/* After this many times, hold_problem() reports that the progress of groups cannot be copied. */
 #define CUTS_STUCK 10u
 #define POSTPONE_MS 30000u
 #define TRANSACTION_USEC (2 * USEC_PER_SEC) /* before H5 applies */
@@ -30,6 +40,7 @@ bool hold_is_used(const struct engine *m) {
         return m->is_native && !m->restored && !m->is_check && !m->skips_hold;
 }
 
+/* Whether the topic is being copied, so that H1 applies to it. */
 static bool is_covered(const struct mirrored *t) {
         return (t->phase == TOPIC_NEW || t->phase == TOPIC_ACTIVE) && t->source &&
                !t->source->problem;
@@ -61,7 +72,8 @@ void hold_note_gap(struct pair *p, int64_t offset) {
         h->has_companion_gap |= companion_origin(p->topic->name) != NULL;
 }
 
-/* Whether a topic with gaps has yet to be read up to the cut, or has a gap below it (H2). */
+/* Reports whether any topic with gaps has yet to be read up to the snapshot's end offsets, and whether any has a gap
+ * below them (H2). */
 static void find_gaps(const struct engine *m, bool *ret_is_reading, bool *ret_has_gap) {
         *ret_is_reading = *ret_has_gap = false;
         TOPICS_FOREACH(m, t) {
@@ -95,7 +107,7 @@ postpone_shard(struct source *s, struct native_partition **all, size_t n, void *
         return native_call(s, all[0]->shard, FRAME_MIRROR_READ, &q, /* ret_response= */ NULL);
 }
 
-/* H4. A failure only costs another cut. */
+/* Asks the source to postpone or resume its deletions (H4). If that fails, the end offsets are merely read once more. */
 static void postpone(struct engine *m, bool is_wanted) {
         if ((!is_wanted && !m->hold.is_postponing) || !mirror_copies_all(m))
                 return;
@@ -104,7 +116,7 @@ static void postpone(struct engine *m, bool is_wanted) {
         m->source->error[0] = '\0';
 }
 
-/* ---- The cut ---- */
+/* ---- The end offsets that a snapshot waits for ---- */
 
 static bool needs_cut(const struct engine *m) {
         bool is_reading, has_gap;
@@ -132,8 +144,10 @@ bool hold_begin_cut(struct engine *m) {
         return h->has_news || h->n_cuts > 0;
 }
 
-/* If the source does not postpone its deletions, the cut follows only what the broker itself sends after a job. That
- * goes to a companion, or replaces the job in its partition. Only a companion's message can lead to another queue. */
+/* Whether the partition's end offset is updated. At first, all are. If the source keeps deleting jobs, that would never
+ * end, so later updates cover only the partitions that the broker itself appends to after a job: companions,
+ * partitions in which jobs are replaced and, if steps are copied, partitions with job records. A gap in a companion
+ * updates all end offsets again, because its messages can lead to any queue. */
 static bool cut_moves(const struct pair *p, bool has_steps) {
         return p->topic->mirror->hold.moves_all || companion_origin(p->topic->name) ||
                p->has_replacements || (has_steps && p->records_mark != 0);
@@ -199,7 +213,7 @@ static bool can_promote_alone(const struct engine *m) {
         return has_any;
 }
 
-/* H5 */
+/* Whether only open transactions still delay the snapshot, and it has waited long enough for them (H5). */
 static bool can_pass_transactions(const struct engine *m) {
         if (!m->exits_at_end || !m->hold.has_cut || needs_cut(m) ||
             now_monotonic_usec() - m->hold.taken_usec < MIN(TRANSACTION_USEC, m->timeout_usec / 8))
@@ -211,7 +225,8 @@ static bool can_pass_transactions(const struct engine *m) {
         return true;
 }
 
-/* H5. A step can lead to any topic. A retry, a replacement, a result or a dead letter stays with its queue. */
+/* Marks the queues that H5 leaves out. A queue with steps always waits, because a step can send to any topic. Other
+ * queues wait only for their own partitions and companions, which hold their retries, results and dead letters. */
 static void find_waiting_queues(struct engine *m) {
         TOPICS_FOREACH(m, t) {
                 struct mirrored *queue = origin_of(t);
@@ -251,7 +266,7 @@ static void drop_all(struct engine *m) {
         }
 }
 
-/* H3 */
+/* Whether the pending snapshot must be kept (H3). It is replaced only for a new promotion that need not wait. */
 static bool must_keep(const struct engine *m) {
         bool has_any = false, has_new_check = false;
 
@@ -313,7 +328,7 @@ static int write_snapshot(struct engine *m) {
         }
         r = groups_send(m) ?: job_records_send(m);
 
-        /* A trim comes last, or the groups would count its messages as lost. */
+        /* Partitions are trimmed last. Otherwise, the groups would count the deleted messages as lost. */
         TOPICS_FOREACH(m, t) {
                 bool is_whole = r >= 0 && is_covered(t);
 
@@ -322,7 +337,7 @@ static int write_snapshot(struct engine *m) {
                         if (!p->is_held || !hold_is_used(m))
                                 continue;
                         p->written_cut = p->cut;
-                        /* The next snapshot has the bytes of a purge erased. */
+                        /* After a purge, only the next snapshot makes the target erase the purged bytes. */
                         t->is_behind |= p->needs_trim && copy_trim(p, p->held_start);
                 }
                 t->is_behind |= !is_whole;

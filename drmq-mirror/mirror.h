@@ -62,9 +62,9 @@ struct pair {
         bool needs_trim;         /* with the next snapshot that is written */
         struct byte_writer held; /* its .groups in the snapshot */
         int64_t held_start;
-        int64_t cut,
-                written_cut; /* of the pending snapshot, and of the last one that was written */
-        int64_t gap;         /* the lowest offset that was skipped since the cut was read */
+        int64_t cut;         /* the end offset that the pending snapshot waits for */
+        int64_t written_cut; /* .cut of the last snapshot that was written */
+        int64_t gap;         /* the lowest offset that was skipped since .cut was read */
 
         /* stalls.c */
         int64_t seen_copied;
@@ -304,7 +304,7 @@ bool hold_begin_cut(struct engine *m);
 void hold_end_cut(struct engine *m);
 /* The target may never get the job at @offset, because the source has deleted it. */
 void hold_note_gap(struct pair *p, int64_t offset);
-/* Whether the snapshot can be written, or needs a new cut. */
+/* Whether the snapshot can be written, or the source's end offsets must be read again for it. */
 bool hold_is_due(const struct engine *m);
 /* Returns 1 if it has written the snapshot, and 0 if that must wait. */
 int hold_write(struct engine *m);

@@ -2,9 +2,9 @@
 
 /*
  * Measures for how long the messages of a partition, and the groups of a topic, have had work to copy without making
- * progress. It needs no cause.
+ * progress. This detects a stall even if no error is reported.
  *
- *  P1  Only a position that a partition has never reached is progress, so a loop of failed attempts is none.
+ *  P1  Only a position that a partition has never reached is progress, so repeated failed attempts do not count.
  *  P2  Partitions with a backlog take turns, and the groups wait for all of them. Progress on any backlog therefore counts
  *      for everything. Partitions that keep up with their source hide nothing.
  */

@@ -126,7 +126,7 @@ static void stream_remember(struct capture_stream *s, const char *p, size_t n) {
         memcpy(s->tail + n_old, p + n - n_new, n_new);
         s->n_tail = n_old + n_new;
 
-        /* Text stays valid UTF-8 if the cut falls inside a character. */
+        /* Text stays valid UTF-8 if it is truncated inside a character. */
         while (is_cut && n_partial < 3 && ((unsigned char) s->tail[n_partial] & 0xc0) == 0x80)
                 n_partial++;
         s->n_tail -= n_partial;

@@ -10,6 +10,7 @@
 #include "base/map.h"
 #include "cli/connect.h"
 #include "drmq-recv/last.h"
+#include "drmq-recv/topic-id.h"
 #include "drmq-recv/transient.h"
 
 #define PENDING_RETRY_USEC (100 * USEC_PER_MSEC)
@@ -22,6 +23,7 @@ void lanes_done(struct lanes *ls) {
         for (size_t i = 0; i < ls->n; i++)
                 mem_free(ls->all[i].rejection);
         mem_free(ls->all);
+        mem_free(ls->topics);
 }
 
 static int lane_compare(const void *a, const void *b) {
@@ -86,38 +88,86 @@ static int commit_start(struct lanes *ls, const struct lane *l) {
         struct drmq_ordered_partition p = l->partition;
         int r;
 
-        if (l->next <= p.offset)
+        if (l->next == p.offset || (l->next < p.offset && !p.is_committed))
                 return 0;
         p.offset = l->next;
         r = drmq_ordered_start(ls->client, ls->group, ls->member, ls->generation, &p, 1);
         return r == -ESTALE || r == -ENXIO || r == -ERANGE ? 0 : r;
 }
 
-/* Starts a lane without a committed offset at --from. */
-static int lane_start(struct lanes *ls, struct lane *l) {
+/* --from does not skip the messages of a partition that was created during the run, unless it is a time. */
+static enum drmq_from lane_from(const struct lanes *ls, const struct lane *l) {
+        const struct known_topic *t = ls->topics;
+
+        while (!streq(t->name, l->partition.topic))
+                t++;
+        if (l->partition.partition >= t->n_partitions && ls->from != DRMQ_FROM_TIME)
+                return DRMQ_FROM_BEGINNING;
+        return ls->from;
+}
+
+static int lane_move(struct lanes *ls, struct lane *l, enum drmq_from from) {
+        const struct drmq_ordered_partition *p = &l->partition;
         int r;
 
-        if (!l->is_started && !l->partition.is_committed && ls->from != DRMQ_FROM_BEGINNING) {
-                r = drmq_consumer_seek_to(ls->consumer,
-                                          l->partition.topic,
-                                          l->partition.partition,
-                                          ls->from,
-                                          ls->from_value);
-                if (r < 0)
-                        return r;
-                if (ls->from == DRMQ_FROM_LAST)
-                        last_seek(ls->client,
-                                  ls->consumer,
-                                  l->partition.topic,
-                                  &l->partition.partition,
-                                  1,
-                                  (uint64_t) ls->from_value,
-                                  ls->timeout_usec);
-                l->next = l->done = lane_position(ls, l);
-                r = commit_start(ls, l);
-                if (r < 0)
-                        return r;
-        }
+        r = drmq_consumer_seek_to(ls->consumer, p->topic, p->partition, from, ls->from_value);
+        if (r < 0)
+                return r;
+        if (from == DRMQ_FROM_LAST)
+                last_seek(ls->client,
+                          ls->consumer,
+                          p->topic,
+                          &p->partition,
+                          1,
+                          (uint64_t) ls->from_value,
+                          ls->timeout_usec);
+        l->next = l->done = lane_position(ls, l);
+        return commit_start(ls, l);
+}
+
+/* Applies --from if the committed offset is past the end. The consumer must be at the end of the lane. */
+static int lane_check_offset(struct lanes *ls, struct lane *l) {
+        const struct drmq_ordered_partition *p = &l->partition;
+        const struct drmq_topic_info *t;
+        uint64_t end;
+        int r;
+
+        if (p->offset <= lane_position(ls, l))
+                return 0;
+        /* The consumer's end stops at an open transaction, so the offset may still be valid. */
+        r = drmq_topic_describe(ls->client, p->topic, &t);
+        if (r < 0)
+                return r;
+        if (p->partition >= t->n_partitions || t->partitions[p->partition].id != p->partition_id)
+                return -ENXIO;
+        end = t->partitions[p->partition].next_offset;
+        if (p->offset <= end)
+                return 0;
+        r = lane_move(ls, l, lane_from(ls, l));
+        if (r < 0)
+                return r;
+        log_warning("The committed offset %" PRIu64 " of group %s is past the end of %s/%" PRIu32
+                    ", which is offset %" PRIu64 "; continuing at offset %" PRIu64 " (see --from)",
+                    p->offset,
+                    ls->group,
+                    p->topic,
+                    p->partition,
+                    end,
+                    l->next);
+        l->partition.offset = l->next;
+        return 0;
+}
+
+/* Starts a lane without a valid committed offset at --from. */
+static int lane_start(struct lanes *ls, struct lane *l) {
+        int r = 0;
+
+        if (!l->is_started && l->partition.is_committed)
+                r = lane_check_offset(ls, l);
+        else if (!l->is_started && lane_from(ls, l) != DRMQ_FROM_BEGINNING)
+                r = lane_move(ls, l, ls->from);
+        if (r < 0)
+                return r;
         l->is_started = true;
         lane_seek(ls, l);
         l->is_paused = false;
@@ -126,38 +176,100 @@ static int lane_start(struct lanes *ls, struct lane *l) {
         return 0;
 }
 
-/* A subscription's partitions are fixed, so a changed set of lanes gets a new consumer. */
-static int subscribe(struct lanes *ls) {
-        _cleanup_(mem_freep) uint32_t *numbers = new0(uint32_t, ls->n + 1);
-        int r;
-
-        ls->consumer = drmq_consumer_free(ls->consumer);
-        if (ls->n == 0)
-                return 0;
-        if (!numbers || drmq_consumer_new(ls->client, &ls->consumer) < 0)
-                return log_oom();
-        r = drmq_consumer_set_wait_for_topic(ls->consumer, false);
-        for (size_t i = 0, n; r >= 0 && i < ls->n; i += n) {
-                const char *topic = ls->all[i].partition.topic;
-
-                for (n = 0; i + n < ls->n && streq(ls->all[i + n].partition.topic, topic); n++)
-                        numbers[n] = ls->all[i + n].partition.partition;
-                r = drmq_consumer_subscribe(ls->consumer, topic, numbers, n, DRMQ_FROM_END, 0);
-                for (size_t k = 0; r >= 0 && k < n; k++)
-                        r = lane_start(ls, ls->all + i + k);
-                if (r == -ENOENT || r == -ENXIO) /* it was deleted, and is about to be revoked */
-                        r = 0;
-        }
-        if (r >= 0)
-                return 0;
-        ls->consumer = drmq_consumer_free(ls->consumer); /* its positions must not be committed */
-        return connect_error(ls->client, r, "Cannot receive");
-}
-
 static void lane_revoke(struct lanes *ls, struct lane *l) {
         ls->n_revoked += !l->is_revoked;
         l->is_revoked = true;
         lane_hold(ls, l, USEC_INFINITY);
+}
+
+static int forget_topic(struct lanes *ls, struct known_topic *t) {
+        if (!ls->waits)
+                return log_error_errno(-ENOENT, "Cannot receive: topic %s was deleted", t->name);
+        log_warning("Topic %s was deleted; a new topic of that name is read from the beginning",
+                    t->name);
+        t->n_partitions = 0;
+        FOREACH_LANE(ls, l) {
+                if (!streq(l->partition.topic, t->name))
+                        continue;
+                l->is_deleted = true;
+                lane_revoke(ls, l);
+        }
+        ls->wants_assignment = true;
+        return 1;
+}
+
+int lanes_check_topics(struct lanes *ls) {
+        bool has_changed = false;
+
+        for (struct known_topic *t = ls->topics; t < ls->topics + ls->n_topics; t++) {
+                uint64_t id;
+                int r = topic_id_look_up(ls->client, t->name, &id);
+
+                if (r < 0)
+                        return r;
+                r = t->first_id != 0 && id != t->first_id ? forget_topic(ls, t) : 0;
+                if (r < 0)
+                        return r;
+                has_changed |= r > 0;
+                t->first_id = id;
+        }
+        return has_changed;
+}
+
+static bool lanes_read_together(const struct lane *a, const struct lane *b) {
+        return streq(a->partition.topic, b->partition.topic) && a->is_deleted == b->is_deleted;
+}
+
+/* Does not log errors. */
+static int subscribe_once(struct lanes *ls) {
+        _cleanup_(mem_freep) uint32_t *numbers = new0(uint32_t, ls->n + 1);
+        int r;
+
+        if (!numbers || drmq_consumer_new(ls->client, &ls->consumer) < 0)
+                return -ENOMEM;
+        r = drmq_consumer_set_wait_for_topic(ls->consumer, false);
+        for (size_t i = 0, n; r >= 0 && i < ls->n; i += n) {
+                const char *topic = ls->all[i].partition.topic;
+
+                for (n = 0; i + n < ls->n && lanes_read_together(ls->all + i, ls->all + i + n); n++)
+                        numbers[n] = ls->all[i + n].partition.partition;
+                if (ls->all[i].is_deleted)
+                        continue;
+                r = drmq_consumer_subscribe(ls->consumer, topic, numbers, n, DRMQ_FROM_END, 0);
+                for (size_t k = 0; r >= 0 && k < n; k++)
+                        r = lane_start(ls, ls->all + i + k);
+        }
+        return r;
+}
+
+/* A subscription's partitions are fixed, so a changed set of lanes gets a new consumer. */
+static int subscribe(struct lanes *ls) {
+        const usec_t deadline_usec = usec_add(now_monotonic_usec(), ls->timeout_usec);
+        int r;
+
+        for (;;) {
+                bool is_missing;
+
+                ls->consumer = drmq_consumer_free(ls->consumer);
+                if (ls->n == 0)
+                        return 0;
+                r = subscribe_once(ls);
+                /* A node that lags may not know of a new partition yet. */
+                is_missing = (r == -ENOENT || r == -ENXIO) && now_monotonic_usec() < deadline_usec;
+                if (r < 0 && !is_missing) {
+                        r = r == -ENOMEM ? log_oom()
+                                         : connect_error(ls->client, r, "Cannot receive");
+                        break;
+                }
+                /* The consumer finds a topic by its name, so it may have found a new one (I3). */
+                r = lanes_check_topics(ls);
+                if (r < 0 || (r == 0 && !is_missing))
+                        break;
+                (void) usleep(PENDING_RETRY_USEC);
+        }
+        if (r < 0) /* its positions must not be committed */
+                ls->consumer = drmq_consumer_free(ls->consumer);
+        return r;
 }
 
 /* Moves the partitions that have no lane to the front of @ps, and returns their number. If a lane of the
@@ -211,10 +323,14 @@ int lanes_assign(struct lanes *ls,
                  uint64_t generation,
                  struct drmq_ordered_partition *ps,
                  size_t n) {
-        const int n_new = revoke_others(ls, ps, n);
         size_t n_settled;
-        int r;
+        int n_new, r;
 
+        /* The deletion of a topic raises the generation, also for a member without partitions. */
+        r = generation != ls->generation ? lanes_check_topics(ls) : 0;
+        if (r < 0)
+                return r;
+        n_new = revoke_others(ls, ps, n);
         ls->generation = generation;
         if (n_new <= 0)
                 return n_new == -EAGAIN ? 1 : n_new;
@@ -418,8 +534,10 @@ int lanes_skip_removed(struct lanes *ls) {
                 has_skipped = true;
         }
         if (!has_skipped)
-                log_warning("An offset of group %s is outside its partition; see drmqctl groups "
-                            "describe",
-                            ls->group);
+                return log_error_errno(
+                        -ERANGE,
+                        "Cannot receive: a partition has become shorter than the offset that group %s had reached. Check the offsets with: drmqctl groups describe %s",
+                        ls->group,
+                        ls->group);
         return 0;
 }

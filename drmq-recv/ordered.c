@@ -210,9 +210,10 @@ static bool take(struct ordered *o) {
         else if (n == -EIO) {
                 o->has_met_damage = true;
                 (void) connect_error(o->client, n, "Corrupt data");
-        } else if (n == -ENOENT || n == -ENXIO)
+        } else if (n == -ENOENT || n == -ENXIO) {
                 log_warning("Waiting for a new assignment: %s", drmq_client_error(o->client));
-        else if (n < 0 && n != -ECANCELED)
+                fail(o, lanes_check_topics(&o->lanes));
+        } else if (n < 0 && n != -ECANCELED)
                 fail(o, connect_error(o->client, n, "Cannot receive"));
         for (int i = 0; i < n && o->error == 0; i++)
                 fail(o, begin_message(o, drmq_consumer_message(o->lanes.consumer, (size_t) i)));
@@ -396,10 +397,16 @@ static int follow_assignment(struct ordered *o) {
 static int look_at_topics(struct ordered *o) {
         const struct subscription_config *c = &o->config->topics;
 
+        o->lanes.waits = !o->config->exit_at_end;
+        o->lanes.topics = new0(struct known_topic, c->n_topics);
+        if (!o->lanes.topics)
+                return log_oom();
         for (size_t i = 0; i < c->n_topics; i++) {
+                struct known_topic *known = o->lanes.topics + o->lanes.n_topics++;
                 const struct drmq_topic_info *t;
                 const int r = drmq_topic_describe(o->client, c->topics[i], &t);
 
+                known->name = c->topics[i];
                 if (r == -ENOENT && c->waits) {
                         log_info("Topic %s does not exist; waiting for it", c->topics[i]);
                         continue;
@@ -408,18 +415,43 @@ static int look_at_topics(struct ordered *o) {
                         return log_error_errno(r, "Topic %s does not exist", c->topics[i]);
                 if (r < 0)
                         return connect_error(o->client, r, "Cannot receive from %s", c->topics[i]);
+                known->n_partitions = t->n_partitions;
+                known->first_id = t->n_partitions > 0 ? t->partitions[0].id : 0;
                 o->n_partitions_max = MAX(o->n_partitions_max, (uint32_t) t->n_partitions);
                 if (!grow(o->ends, o->n_ends_allocated, o->n_ends + t->n_partitions))
                         return log_oom();
                 for (size_t k = 0; k < t->n_partitions; k++)
                         o->ends[o->n_ends++] = (struct drmq_ordered_partition){
                                 .topic = c->topics[i],
+                                .partition = t->partitions[k].number,
                                 .partition_id = t->partitions[k].id,
                                 .shard = t->partitions[k].shard,
                                 .offset = t->partitions[k].next_offset,
                         };
         }
         return 0;
+}
+
+/* Whether the committed offsets @ps of all partitions exist. One that is past the end does not mean that the
+ * messages are finished, because the owner of the partition has yet to apply --from. */
+static int offsets_exist(struct ordered *o, const struct drmq_ordered_partition *ps) {
+        const struct drmq_topic_info *t = NULL;
+
+        for (size_t i = 0; i < o->n_ends; i++) {
+                const struct drmq_ordered_partition *p = ps + i;
+                int r = 0;
+
+                if (p->offset <= o->ends[i].offset)
+                        continue;
+                if (!t || !streq(t->name, p->topic))
+                        r = drmq_topic_describe(o->client, p->topic, &t);
+                if (r < 0)
+                        return connect_error(o->client, r, "Cannot check for more messages");
+                if (p->partition >= t->n_partitions ||
+                    p->offset > t->partitions[p->partition].next_offset)
+                        return 0;
+        }
+        return 1;
 }
 
 /* Whether the whole group has committed everything that was there at the start. */
@@ -431,12 +463,14 @@ static int is_at_end(struct ordered *o) {
         if (!now)
                 return log_oom();
         r = drmq_ordered_peek_offsets(o->client, o->config->group, now, o->n_ends);
+        if (r == -ENXIO && lanes_check_topics(&o->lanes) < 0)
+                return r;
         if (r < 0)
                 return connect_error(o->client, r, "Cannot check for more messages");
         for (size_t i = 0; i < o->n_ends; i++)
                 if (now[i].offset < o->ends[i].offset)
                         return 0;
-        return 1;
+        return offsets_exist(o, now);
 }
 
 /* Whether the member's partitions have no message left. Silence can also mean a failed node. */

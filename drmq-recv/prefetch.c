@@ -10,8 +10,8 @@
 #define STALLED_USEC (30 * USEC_PER_MSEC)
 /* Fast commands add up to a long wait, too, if messages of many partitions were prefetched. */
 #define BEHIND_USEC (500 * USEC_PER_MSEC)
-/* A worker that needs less than this per message empties the wide window within one commit. It prefetches RAPID_EXTRA more
- * messages, which is less than 0.1 s of work. */
+/* A worker that finishes a message this often would run out of prefetched messages while the broker commits its next
+ * leases. It therefore prefetches RAPID_EXTRA more messages, which is less than 0.1 s of work. */
 #define RAPID_JOB_USEC (2 * USEC_PER_MSEC)
 #define RAPID_EXTRA 48u
 #define SAMPLE_MESSAGES 256u

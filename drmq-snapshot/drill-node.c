@@ -32,11 +32,14 @@ int drill_node_init(struct drill_node *n, uint64_t n_bytes) {
         struct statvfs st;
 
         if (!realpath(parent, absolute) || statvfs(absolute, &st) < 0)
-                return log_error_errno(-errno, "Cannot use the temporary directory %s: %m", parent);
+                return log_error_errno(
+                        -errno,
+                        "Cannot use the temporary directory %s: %m. Set TMPDIR to another directory",
+                        parent);
         if ((uint64_t) st.f_bavail * st.f_frsize < n_bytes + SPARE_BYTES)
                 return log_error_errno(
                         -ENOSPC,
-                        "The drill needs %s in %s, but only %s is free. Set TMPDIR to another directory",
+                        "Unpacking the backup needs %s in %s, but only %s is free. Set TMPDIR to another directory",
                         format_bytes(needed, n_bytes + SPARE_BYTES),
                         parent,
                         format_bytes(available, (uint64_t) st.f_bavail * st.f_frsize));
@@ -52,7 +55,10 @@ int drill_node_init(struct drill_node *n, uint64_t n_bytes) {
                         "Cannot put a socket in %s. Set TMPDIR to a short path without commas or spaces",
                         absolute);
         if (!mkdtemp(dir))
-                return log_error_errno(-errno, "Cannot create a directory in %s: %m", parent);
+                return log_error_errno(
+                        -errno,
+                        "Cannot create a directory in %s: %m. Set TMPDIR to a writable directory",
+                        parent);
         n->dir = TAKE_PTR(dir);
         n->data_dir = mem_asprintf("%s/data", n->dir);
         n->log_file = mem_asprintf("%s/log", n->dir);

@@ -42,7 +42,7 @@ install-systemd: $(completions)
 	install -m 644 $(tools:%=$(C)/zsh/_%) $(DESTDIR)$(ZSHCOMPLETIONDIR)/
 	install -m 644 $(tools:%=$(C)/fish/%.fish) $(DESTDIR)$(FISHCOMPLETIONDIR)/
 	install -d $(DESTDIR)$(EXAMPLEDIR)
-	install -m 644 systemd/node.conf systemd/latency.conf $(DESTDIR)$(EXAMPLEDIR)/
+	install -m 644 systemd/node.conf systemd/latency.conf systemd/10-no-sandbox.conf $(DESTDIR)$(EXAMPLEDIR)/
 	install -D -m 644 systemd/drmq.catalog $(DESTDIR)$(SYSTEMDDIR)/catalog/drmq.catalog
 	install -D -m 644 systemd/drmq-sysusers.conf $(DESTDIR)$(SYSUSERSDIR)/drmq.conf
 	install -D -m 644 systemd/drmq-tmpfiles.conf $(DESTDIR)$(TMPFILESDIR)/drmq.conf

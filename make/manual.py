@@ -9,8 +9,6 @@ import json
 import os
 import re
 import shutil
-
-import reference
 import subprocess
 import sys
 from html import escape
@@ -25,7 +23,6 @@ from pygments import formatters, highlight, lexers, util
 INDEX = "docs/README.md"
 SEARCH = "search"
 MENTION = re.compile(r"(?<![\w./-])((?:lib)?drmq[\w.-]*)\(([1-8])\)|/usr/share/doc/drmq/(docs/[\w/-]+\.md)")
-GENERATED = re.compile(r"^<!-- reference: (\w+) -->$", re.M)
 PAGE = """<!DOCTYPE html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <title>{title}</title><link rel="stylesheet" href="{top}/manual.css"><script defer src="{top}/manual.js"></script>
@@ -76,8 +73,7 @@ def render(source: str) -> HtmlElement:
         text += listing(Path(source))
     elif source.endswith(".md"):
         markdown = MarkdownIt("commonmark", {"highlight": lambda code, language, _: colored(code, language)})
-        text = GENERATED.sub(lambda match: reference.markdown(match[1]), Path(source).read_text())
-        text = markdown.enable(["table", "strikethrough"]).render(text)
+        text = markdown.enable(["table", "strikethrough"]).render(Path(source).read_text())
         if Path(source).match("docs/examples/*/README.md"):
             text += "<h2>Files</h2>" + listing(Path(source).parent)
     else:

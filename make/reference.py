@@ -1,9 +1,12 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
-"""reference.py PART...: prints the public names of python, node or commands that have no description.
+"""Generates the pages in docs/reference. Run it at the top of the tree.
 
-manual.py calls markdown() for the pages in docs/reference. Python's modules are parsed, not imported, so neither
-Django nor pytest is needed. reference.mjs reads the Node package. Run this at the top of the tree.
+reference.py --write    replaces the text after each page's marker
+reference.py --check    prints the pages that are out of date
+reference.py PART...    prints the public names of python, node or commands that have no description
+
+Python's modules are parsed, not imported, so neither Django nor pytest is needed. reference.mjs reads the Node package.
 """
 import ast
 import functools
@@ -15,12 +18,12 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
-from html import escape
 from pathlib import Path
 
 PACKAGE = Path("clients/python/drmq")
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 PRIVATE = ":meta private:"  # in a docstring, as for Sphinx
+MARKER = "<!-- `make library-reference` generates the rest of this page. Do not edit it. -->\n"
 WIDTH = 100  # a longer signature gets one line for each parameter
 
 
@@ -149,7 +152,7 @@ def commands() -> Iterator[Entry]:
     option = re.compile(r"^  ((?:-\w, )?\S+(?: [A-Z\[.][^a-z\s]*(?!\S))*) *(.*)\n", re.M)
     for command, text in helps.items():
         usage, text = re.sub(r"\n {4,}", "  ", text).split("\n", 1)
-        rest = re.sub(r"(?m)^[a-z ]+:$", "", option.sub("", text))
+        rest = re.sub(r"\n{3,}", "\n\n", re.sub(r"(?m)^[a-z ]+:$", "", option.sub("", text)))
         yield Entry(2, command, f"{command} [OPTION...] {usage.split()[-1]}", rest)
         for form, meaning in option.findall(text):
             name = re.sub(r"^-\w, ", "", form).split()[0]
@@ -158,29 +161,63 @@ def commands() -> Iterator[Entry]:
 
 
 PARTS = {"python": (python, "python"), "node": (node, "typescript"), "commands": (commands, "text")}
+PAGES = {"python": "python.md", "node": "node.md", "commands": "drmq-tasks.md"}
+
+
+def anchors(entries: list[Entry]) -> dict[str, str]:
+    """Returns the anchor that a code host and manual.py give to the first heading with each name."""
+    slugs: list[str] = []
+    result: dict[str, str] = {}
+    for entry in entries:
+        slug = re.sub(r"[^\w -]", "", entry.name.lower()).replace(" ", "-")
+        result.setdefault(entry.name, f"{slug}-{slugs.count(slug)}" if slug in slugs else slug)
+        slugs.append(slug)
+    return result
 
 
 def markdown(part: str) -> str:
     read, language = PARTS[part]
     entries = list(read())
     names = {entry.name for entry in entries if entry.level == 3}
+    anchor = anchors(entries)
     blocks = []
     for at, entry in enumerate(entries):
-        anchor = escape(entry.name.replace(" ", ""))
-        blocks.append(f'<h{entry.level} id="{anchor}">{escape(entry.name)}</h{entry.level}>')
+        blocks.append(f"{'#' * entry.level} {entry.name}")
         blocks += [f"```{language}\n{entry.signature}\n```"] if entry.signature else []
-        blocks.append(entry.description)
+        blocks += [entry.description.strip()] if entry.description.strip() else []
         end = next((i for i in range(at + 1, len(entries)) if entries[i].level <= entry.level), len(entries))
         inside = [other.name for other in entries[at:end] if other.level == entry.level + 1]
         types = names.intersection(re.findall(r"\b[A-Z]\w+", entry.signature)) - {entry.name.split(".")[0]}
         for label, linked in ("See also", sorted(types)), ("Contents", inside if len(inside) > 3 else []):
             if linked:
-                blocks.append(f"{label}: " + ", ".join(f"[`{name.split('.')[-1]}`](#{name})" for name in linked))
+                blocks.append(f"{label}: " + ", ".join(f"[`{n.split('.')[-1]}`](#{anchor[n]})" for n in linked))
     return "\n\n".join(blocks)
 
 
+def outdated_pages() -> Iterator[tuple[Path, str]]:
+    """Yields each page that differs from its source, with the text that it should have."""
+    for part, name in PAGES.items():
+        path = Path("docs/reference", name)
+        old = path.read_text(encoding="utf-8")
+        if MARKER not in old:
+            sys.exit(f"{path} lacks this line: {MARKER.strip()}")
+        if (new := f"{old.split(MARKER)[0]}{MARKER}\n{markdown(part)}\n") != old:
+            yield path, new
+
+
+def main(arguments: list[str]) -> None:
+    if arguments == ["--write"]:
+        for path, text in outdated_pages():
+            path.write_text(text, encoding="utf-8")
+    elif arguments == ["--check"]:
+        for path, _ in outdated_pages():
+            print(f"{path} is out of date. Run: make library-reference")
+    else:
+        for part in arguments:
+            for entry in PARTS[part][0]():
+                if not entry.description.strip():
+                    print(f"{part}: {entry.name} has no description")
+
+
 if __name__ == "__main__":
-    for asked in sys.argv[1:]:
-        for public in PARTS[asked][0]():
-            if not public.description.strip():
-                print(f"{asked}: {public.name} has no description")
+    main(sys.argv[1:])

@@ -519,6 +519,8 @@ static int find_end(const struct view *v,
                        : find_end_by_sums(v, names, partition, offset, dead->n_seen, &why->state);
 }
 
+#define END_SEARCHES_MAX 10u
+
 int groups_find_end(const struct view *v,
                     const char *group,
                     const char *topic,
@@ -526,8 +528,18 @@ int groups_find_end(const struct view *v,
                     const char **ret_state) {
         char *names[] = { (char *) group, (char *) topic };
         struct drmq_group_why why = { .state = "done" };
-        const int r = find_end(v, names, job.partition, job.offset, &why, &(struct dead_match){});
+        uint64_t n_letters = UINT64_MAX;
+        int r = 0;
 
+        /* The totals prove nothing if another job has died since the letters were counted, so they are counted again. */
+        for (unsigned i = 0; r >= 0 && streq(why.state, "done") && i < END_SEARCHES_MAX; i++) {
+                struct dead_match dead = {};
+
+                r = find_end(v, names, job.partition, job.offset, &why, &dead);
+                if (dead.n_seen == n_letters)
+                        break;
+                n_letters = dead.n_seen;
+        }
         *ret_state = why.state;
         return r;
 }

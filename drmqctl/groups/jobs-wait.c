@@ -294,7 +294,7 @@ static int find_unrecorded_end(const struct wait *w, const struct named_job *j, 
 }
 
 /* Return: 1 the job has ended; 0 it has not; an error of libdrmq. */
-static int poll_job(struct wait *w, struct named_job *j, struct outcome *x) {
+static int examine_job(struct wait *w, struct named_job *j, struct outcome *x) {
         const struct job_query query = { .partition = j->position.partition,
                                          .offset = j->position.offset };
         drmq_client *c = w->view->client;
@@ -335,6 +335,25 @@ static int poll_job(struct wait *w, struct named_job *j, struct outcome *x) {
         if (!streq(x->state, x->reported == RESULT_DONE ? "done" : "dead"))
                 outcome_done(x);
         return r < 0 ? r : 1;
+}
+
+/* Like examine_job(), whose requests contradict each other if the job is retried or replaced between them. Either
+ * moves the job to a higher offset, so an end counts only if the job has the same offset before and after. */
+static int poll_job(struct wait *w, struct named_job *j, struct outcome *x) {
+        for (;;) {
+                const uint64_t offset = j->position.offset;
+                struct job_description d;
+                int r = examine_job(w, j, x);
+
+                if (r <= 0 || !j->is_found || (x->reported == RESULT_DONE && !arg_group))
+                        return r;
+                r = client_describe_job(w->view->client, w->topic, arg_group, j->position, &d);
+                if (r < 0)
+                        return r;
+                if (d.position.offset == offset)
+                        return 1;
+                j->position = d.position;
+        }
 }
 
 static int print_json(const struct wait *w, const struct named_job *j, const struct outcome *x) {

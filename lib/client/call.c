@@ -353,7 +353,10 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
                 answer_on_refused(answer, c->roster, ROSTER_SHARD_METADATA, c->session);
         if (roster_may_retry(c->roster, code)) {
                 c->in_doubt = c->in_doubt || code == DRMQ_ERROR_TIMED_OUT;
-                roster_on_retry(c->roster, row ?: error);
+                if (code != DRMQ_ERROR_DISK_FULL)
+                        roster_on_retry(c->roster, row ?: error);
+                else if (c->type == FRAME_GROUP_JOIN || c->type == FRAME_GROUP_SETTLE)
+                        roster_on_retry(c->roster, &(Drmq__Proto__Error){ .code = code });
                 memcpy(c->text, text, sizeof(text));
                 call_retry_later(c, drmq_error_to_errno(code));
                 return;

@@ -22,6 +22,10 @@
 #include "base/text/format.h"
 #include "client/call.h"
 
+#define FULL_DISK_TEXT "a node's disk is full; see drmqctl status"
+/* This is longer than the pause before a rejected request is repeated. */
+#define FULL_DISK_USEC (3 * USEC_PER_SEC)
+
 #define ROSTER_ID_BYTES 16u
 /* After that time without a search the next one begins with the shortest pause (C2). */
 #define QUIET_USEC USEC_PER_SEC
@@ -87,7 +91,9 @@ struct roster {
         void *notice_userdata;
         int (*trust)(void *userdata, const char *ca);
         void *trust_userdata;
-        usec_t notice_usec; /* when the next notice is due */
+        usec_t notice_usec;      /* when the next notice is due */
+        usec_t full_usec;        /* until then, a full disk is the likely cause of a timeout */
+        usec_t full_notice_usec; /* when the next notice of a full disk is due */
         struct list links;
         size_t n_links;
         struct address *addresses; /* given */
@@ -836,9 +842,20 @@ static bool awaits_cold(const Drmq__Proto__Error *e) {
         return e->busy_cause == DRMQ__PROTO__BUSY_CAUSE__BUSY_COLD;
 }
 
+static void note_full_disk(struct roster *c, usec_t now) {
+        c->full_usec = now + FULL_DISK_USEC;
+        if (!c->on_notice || now < c->full_notice_usec)
+                return;
+        c->full_notice_usec = now + USEC_PER_MINUTE;
+        c->on_notice("Waiting for room to take or acknowledge messages: " FULL_DISK_TEXT,
+                     c->notice_userdata);
+}
+
 void roster_on_retry(struct roster *c, const Drmq__Proto__Error *e) {
         const usec_t now = io_now(c->io);
 
+        if (e && e->code == DRMQ_ERROR_DISK_FULL)
+                note_full_disk(c, now);
         if (!c->on_notice || now < c->notice_usec || !e || !awaits_cold(e))
                 return;
         /* A single slow download is not worth a notice. */
@@ -1131,6 +1148,9 @@ int roster_describe(struct roster *c, uint64_t target, char *dest, size_t n_dest
                         return -EAGAIN;
                 }
         }
-        (void) snprintf(dest, n_dest, "timed out waiting for a response");
+        (void) snprintf(dest,
+                        n_dest,
+                        "timed out waiting for %s",
+                        io_now(c->io) < c->full_usec ? "room: " FULL_DISK_TEXT : "a response");
         return -ETIMEDOUT;
 }

@@ -238,6 +238,8 @@ static uint32_t share_on_error(struct share *sh, const Drmq__Proto__Error *e) {
 
 /* What there is to be done after an answer with that error. */
 static void seat_on_error(struct seat *t, uint32_t code, const struct frame *answer) {
+        if (code == DRMQ_ERROR_DISK_FULL)
+                roster_on_retry(t->sharer->roster, &(Drmq__Proto__Error){ .code = code });
         if (roster_error_is_leadership(code)) {
                 answer_on_refused(answer, t->sharer->roster, t->shard, t->session);
                 seat_lose(t, /* is_broken= */ false);

@@ -5,8 +5,9 @@
  * acknowledgement that is not sent at once is lost if the next message crashes the process. However, a request
  * for each message costs a fast caller much more than its work does.
  *
- * A caller therefore earns credit with each message that takes less than SHARER_PACE_USEC, and loses it with
- * slower ones. Acknowledgements are collected only while it has the credit of SHARER_PACE_MESSAGES messages.
+ * Acknowledgements are therefore batched only for a caller that has been fast for a while. Each message is allowed
+ * SHARER_PACE_USEC, and credit_usec is the unused time: it grows with each faster message, and shrinks with each
+ * slower one. Batching requires as much unused time as SHARER_PACE_MESSAGES messages are allowed in total.
  *
  *  I1  Nothing is held back after the last message of a take has been settled, or after the next take.
  *  I2  Only acknowledgements of single messages in their first delivery are held back. A message that crashes

@@ -369,6 +369,7 @@ static void share_on_joined(struct share *sh, const Drmq__Proto__GroupJoined *p)
         struct sharer *s = sh->claim->sharer;
 
         if (code == DRMQ_ERROR_UNKNOWN_PARTITION || drmq_error_is_retriable(code)) {
+                roster_on_retry(s->roster, p->error);
                 seat_retry_later(sh->seat);
                 sh->seat->needs_join = true;
                 sh->seat->needs_full_join = sh->seat->needs_full_join || sh->is_joined;

@@ -307,6 +307,8 @@ on_settled(struct session_request *q, int r, const struct frame *answer, void *u
         /* What a shard's log may still come to hold is judged by its token when it is said again. */
         g->in_doubt = true;
         settling_return(g);
+        if (code == DRMQ_ERROR_DISK_FULL)
+                roster_on_retry(t->sharer->roster, &(Drmq__Proto__Error){ .code = code });
         if (roster_error_is_leadership(code)) {
                 answer_on_refused(answer, t->sharer->roster, t->shard, t->session);
                 seat_lose(t, /* is_broken= */ false);

@@ -22,7 +22,7 @@ from figures.rows import Json, PublishError, Row, check_plan, figure_ids, read_r
 
 TOP = Path(__file__).resolve().parents[2]
 RESULTS = TOP / "tests/bench/results.json"
-PAGES = "README.md", "docs/performance.md"
+PAGES = "README.md", "docs/performance.md", "tests/bench/details.md"
 CHART = "docs/peers.svg"
 REGION = re.compile(r"(<!-- figures: ([\w-]+) -->\n).*?(<!-- end of figures -->)", re.DOTALL)
 # The paths that cannot change what is measured.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs the install lines of docs/clients.md on a git repository that holds the libraries' sources.
+# Runs the install lines of docs/jobs/first-steps.md on a git repository that holds the libraries' sources.
 
 load clients
 
@@ -19,7 +19,7 @@ setup() {
 follow() { # START-OF-THE-LINE
         local line
 
-        line=$(grep "^    $1" "$root/docs/clients.md")
+        line=$(grep "^    $1" "$root/docs/jobs/first-steps.md")
         timeout 300 bash -c "${line//\/path\/to\/drmq/$source}" 3>&-
 }
 

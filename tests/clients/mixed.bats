@@ -31,7 +31,7 @@ spawn() {
 }
 
 block() { # LANGUAGE N [FILE]
-        awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "${3:-$root/docs/clients.md}"
+        awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "${3:-$root/docs/jobs/queues.md}"
 }
 
 @test "the guide's senders get results from the worker of the other language, over HTTPS with a private CA" {
@@ -156,6 +156,14 @@ END
         block python 2 "$app"/site/drmq-*.dist-info/METADATA >greet.py
         spawn "$app/site/bin/drmq-tasks" tasks --processes 1
         [ "$("$python" greet.py)" = 'Hello, Ada' ]
+}
+
+@test "the task on the front page runs" {
+        cd "$BATS_TEST_TMPDIR"
+        block python 1 "$root/README.md" >tasks.py
+        read -ra worker < <(sed -n 's/.*start a worker: //p' tasks.py)
+        spawn "$app/site/bin/${worker[0]}" "${worker[@]:1}"
+        [ "$("$python" tasks.py)" = 'Welcomed Anna' ]
 }
 
 @test "both packages have the version of DRMQ" {

@@ -26,6 +26,7 @@ setup() {
 @test "captures, expiry and stored errors" { run_node_test unit.test.mjs; }
 @test "a capture runs its jobs" { run_node_test capture-run.test.mjs; }
 @test "soft timeouts and attempts" { run_node_test limits.test.mjs; }
+@test "unusual handlers and values" { run_node_test handlers.test.mjs; }
 @test "the supervised worker" { run_node_test supervisor.test.mjs; }
 @test "a worker fetches only what it can finish" { run_node_test pace.test.cjs; }
 

@@ -18,39 +18,60 @@ load clients
         PYTHONDONTWRITEBYTECODE=1 run_pytest -p no:cacheprovider "$BATS_TEST_DIRNAME/outbox/test_slow_calls.py"
 }
 
-block() { # LANGUAGE N
-        awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "$root/docs/tasks.md"
+block() { # PAGE LANGUAGE N
+        awk -v fence="\`\`\`$2" -v n="$3" '/^```/ { inside = $0 == fence && ++i == n; next } inside' "$root/docs/jobs/$1.md"
 }
 
 @test "the guide's tasks pass mypy and run under the installed command, and systemd accepts its unit" {
         app=$BATS_TEST_TMPDIR PYTHONPATH=$BATS_TEST_TMPDIR/site
         install_python "$built"/drmq-*.whl
         cd "$app"
-        { block python 1 && block python 3; } >shop.py
-        "$python" -m mypy --strict --cache-dir "$BATS_FILE_TMPDIR/mypy" shop.py
+        block first-steps python 1 >tasks.py
+        block first-steps python 2 >send.py
+        { block chains python 1 && block chains python 3; } >shop.py
+        "$python" -m mypy --strict --cache-dir "$BATS_FILE_TMPDIR/mypy" tasks.py send.py shop.py
+        echo 'import tasks; app.task(name="tasks.welcome")(tasks.welcome.function)' >>shop.py
         cat >test_shop.py <<'END'
 import subprocess, sys, shop
 def test_shop(drmq_node):
     with subprocess.Popen(["site/bin/drmq-tasks", "shop", "--processes", "1"], stdout=subprocess.PIPE) as worker:
         try:
-            shop.thumbnail.batch(["a", "b"], then=shop.make_zip.bind(7), on_failure=shop.alert)
-            assert worker.stdout.readline() == b"['small-a', 'small-b']\n"
-            assert subprocess.check_output([sys.executable, "shop.py"]) == b"Welcome, 42\n"
+            shop.thumbnail.batch(["a", "b"], then=shop.publish.bind("Holiday"), on_failure=shop.give_up)
+            assert worker.stdout.readline() == b"Publishing Holiday: small-a small-b\n"
+            assert subprocess.check_output([sys.executable, "send.py"]) == b"Welcomed Anna\n"
         finally:
             worker.terminate()
     assert worker.returncode == 0
 END
         run_pytest test_shop.py
-        block ini 1 | sed "s|/opt/shop/venv|$app/site|" >shop.service
+        block deploying ini 1 | sed "s|/opt/shop/venv|$app/site|" >shop.service
         output=$(systemd-analyze verify ./shop.service 2>&1)
         [[ $output != *shop.service* ]]
 }
 
-@test "the guide's job is replaced, limited and snoozed" {
+@test "a job is replaced, limited and snoozed" {
         app=$BATS_TEST_TMPDIR PYTHONPATH=$BATS_TEST_TMPDIR/site
         install_python "$built"/drmq-*.whl
         cd "$app"
-        block python 4 >search.py
+        cat >search.py <<'END'
+import os
+import drmq
+
+app = drmq.App(queue="search", ids_per_task=True)
+app.queue("search", rate="10/s", concurrency=4)
+
+@app.task(keep_result="1h")
+def reindex(product: int, title: str) -> str:
+    if os.path.exists("maintenance"):
+        raise drmq.Snooze("5min")
+    return f"Indexed {product} as {title}"
+
+if __name__ == "__main__":
+    latest = reindex.options(id=7, replace=True, delay="2s", max_wait="1min", key="anna")
+    first = latest.send(7, "tea")
+    latest.send(7, "green tea")
+    print(first.result())
+END
         "$python" -m mypy --strict --cache-dir "$BATS_FILE_TMPDIR/mypy" search.py
         cat >test_search.py <<'END'
 import contextlib, os, subprocess, sys, drmq, search

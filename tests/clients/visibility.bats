@@ -9,7 +9,8 @@ setup_file() {
         install_python "$built"/drmq-*.whl
         install_node
         ln -s "$built/node/node_modules/@sentry" "$root/build/bullmq/node_modules/bullmq" "$app/node_modules/"
-        cp "$BATS_TEST_DIRNAME"/workers/*.{py,mjs} "$root"/docs/{tasks,celery-and-bullmq}.md "$app"
+        cp "$BATS_TEST_DIRNAME"/workers/*.{py,mjs} "$root"/docs/celery-and-bullmq.md "$app"
+        cp "$root"/docs/jobs/{first-steps,failures,deploying,django}.md "$app"
 }
 
 # The temporary directory is short, because it holds sockets.

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Any bytes as the start of a Kafka request that is too long. A cut lies within the request, and shortens it. */
+/* Any bytes as the start of a Kafka request that is too long. The discarded bytes must lie within the request. */
 
 #include "base/alloc.h"
 #include "kafka/codec.h"

@@ -75,6 +75,29 @@ END
                 'node: '{Class.method,Options{,.field}} 'commands: drmq-tasks'{,-node}' --log-jobs')
 }
 
+@test "a changed docstring makes the reference out of date until it is regenerated" {
+        small_tree
+        mkdir -p build clients/python clients/node
+        ln -s "$root/build/typescript" build/
+        cp -r "$root/clients/python/drmq" clients/python
+        cp -r "$root"/clients/node/{src,*.json} clients/node
+        cp -r "$root/docs/reference" docs
+        make/reference.py --write
+        cat >clients/python/drmq/planted.py <<'END'
+"""A module."""
+def planted(): "Its anchor is that of the class, too."
+class Planted: "A class."
+def take(what: Planted): "It links to the class."
+END
+        run -0 make/reference.py --check
+        [ "$output" = 'docs/reference/python.md is out of date. Run: make library-reference' ]
+        make/reference.py --write
+        run -0 make/reference.py --check
+        [ -z "$output" ]
+        [ "$(head -n 1 docs/reference/python.md)" = '# Python reference' ]
+        grep -qx 'See also: ..Planted..(#planted-1)' docs/reference/python.md
+}
+
 @test "a broken link, anchor or mention, or an image from the network, fails the build" {
         small_tree
         while IFS='|' read -r text error; do

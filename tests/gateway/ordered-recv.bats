@@ -127,6 +127,118 @@ send_keyed() { # FIRST LAST
         says 'with leases'
 }
 
+is_gone() { ! kill -0 "$1" 2>/dev/null; }
+exits_with() { # PID STATUS
+        local status=0
+
+        wait_within 10 is_gone "$1"
+        wait "$1" || status=$?
+        [ "$status" = "$2" ]
+}
+
+# Only a Kafka client can store an offset past the end.
+commit_as_kafka() { # OFFSET
+        /usr/bin/python3 - "$(cat "$(drmqd_dir)/address")" "$group" "$topic" "$1" <<'EOF'
+import sys
+from confluent_kafka import Consumer, TopicPartition
+address, group, topic, offset = sys.argv[1:]
+consumer = Consumer({"bootstrap.servers": address, "group.id": group})
+consumer.commit(offsets=[TopicPartition(topic, 0, int(offset))], asynchronous=False)
+EOF
+}
+
+@test "a committed offset past the end is reported, and replaced according to --from" {
+        seq 3 | drmq-send "$topic"
+        commit_as_kafka 100
+        run_timeout drmq-recv "$topic" -g "$group" --ordered -e
+        expect 0
+        prints $'1\n2\n3'
+        says 'offset 100 .* is past the end .* continuing at offset 0'
+
+        commit_as_kafka 100
+        run_timeout drmq-recv "$topic" -g "$group" --ordered -e --to "$topic-out" --exec cat
+        expect 0
+        [ "$(all_of "$topic-out")" = $'1\n2\n3' ]
+
+        # The new offset is committed at once, so that a successor skips nothing either.
+        commit_as_kafka 5
+        member a --from end --commit-interval 1h
+        wait_within 10 grep 'continuing at offset 3' a.err
+        described '.positions[0].position == 3'
+        seq 4 7 | drmq-send "$topic"
+        wait_until has_lines a 4
+        [ "$(xargs <a)" = '4 5 6 7' ]
+}
+
+@test "--from end skips nothing in a partition or a topic that is created during the run" {
+        drmq-send "$topic" old
+        member a --from end --lease 1min "$topic-late"
+        wait_until described '.positions[0].position == 1'
+        kill -STOP "${pids[0]}"
+        drmqctl topics alter "$topic" --partitions 2
+        drmq-send "$topic" --partition 1 added
+        drmq-send "$topic-late" late
+        kill -CONT "${pids[0]}"
+        wait_within 10 has_lines a 2
+        [ "$(sort a | xargs)" = 'added late' ]
+}
+
+@test "--from end applies to a partition without an offset, even if another one has an offset" {
+        drmqctl topics create "$topic" --partitions 2
+        drmq-send "$topic" --partition 0 a b
+        drmq-send "$topic" --partition 1 c
+        commit_as_kafka 1
+        run_timeout drmq-recv "$topic" -g "$group" --ordered -e --from end
+        expect 0
+        prints b
+}
+
+@test "a member reports a deleted topic, and only one that reads to an end fails" {
+        drmq-send "$topic" a
+        drmq-send "$topic-other" b
+        member a -n 3 "$topic-other"
+        wait_until has_lines a 2
+        drmqctl topics delete "$topic" --yes
+        wait_within 10 grep 'was deleted' a.err
+        drmq-send "$topic-other" c
+        exits_with "${pids[0]}" 0
+        [ "$(sort a | xargs)" = 'a b c' ]
+
+        drmq-send "$topic" a b
+        member b -e --exec 'echo >started; until [ -e deleted ]; do sleep 0.05; done'
+        wait_until test -e started
+        drmqctl topics delete "$topic" --yes
+        touch deleted
+        wait_within 10 is_gone "${pids[1]}"
+        status=0
+        wait "${pids[1]}" || status=$?
+        [[ $status == [17] ]] # 7 if it had finished a message
+        grep "topic $topic was deleted" b.err
+}
+
+@test "a member reads a recreated topic from the beginning, also with --from end" {
+        local options
+
+        for options in '--commit-interval 1s' '--exec cat' "--exec cat --to $topic-out"; do
+                drmq-send "$topic" old
+                # shellcheck disable=SC2086 # several words
+                member a --lease 1min --from end $options
+                wait_until described '.positions[0].position == 1'
+                kill -STOP "${pids[-1]}"
+                drmqctl topics delete "$topic" --yes
+                seq 3 | drmq-send "$topic"
+                kill -CONT "${pids[-1]}"
+                wait_until described '.positions[0].position == 3'
+                grep 'was deleted' a.err
+                kill "${pids[-1]}"
+                wait "${pids[-1]}"
+                [[ $options != *--to* ]] || all_of "$topic-out" >a
+                [ "$(tr -d '\n' <a)" = 123 ]
+                rm a a.err
+                drmqctl topics delete "$topic" --yes
+        done
+}
+
 @test "options that make no sense are rejected" {
         local options
 

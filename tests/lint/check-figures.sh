@@ -6,7 +6,8 @@
         rule "the published tables and the chart are those of tests/bench/results.json"
 
 if [ -n "${DRMQ_LONG-}" ]; then
-        { grep -F '| not measured |' docs/performance.md || true; } | rule "every published row has been measured"
+        { grep -F '| not measured |' docs/performance.md tests/bench/details.md || true; } |
+                rule "every published row has been measured"
 fi
 
 finish

@@ -254,6 +254,24 @@ has_its_state() { # TOPIC
         [ "$(drmq-recv jobs -e | wc -l)" = 2 ]
 }
 
+@test "the error names TMPDIR if the temporary directory is read-only, small or missing" {
+        start_drmqd
+        unshare -rm mount -t tmpfs none tmp || skip 'It needs user namespaces'
+        drmq-send jobs a
+        drmq-snapshot create --to backup.tar.zst
+        drmqctl topics delete jobs --yes
+        for options in ro,size=1G size=1M; do
+                # shellcheck disable=SC2016 # the inner shell expands them
+                run_timeout unshare -rm sh -c 'mount -t tmpfs -o "$0" none tmp && exec "$@"' "$options" \
+                        env TMPDIR="$PWD/tmp" drmq-snapshot restore-topic jobs backup.tar.zst
+                expect 1
+                says "$PWD/tmp.*(Read-only file system|is free)\. Set TMPDIR"
+        done
+        run_timeout env TMPDIR="$PWD/missing" drmq-snapshot restore-topic jobs backup.tar.zst
+        says 'No such file or directory\. Set TMPDIR'
+        [ -z "$(topics)" ]
+}
+
 @test "a tiered topic stays tiered, and only its own cold data needs the bucket" {
         mkdir bucket
         start_drmqd --set "cold.url=file://$PWD/bucket"

@@ -45,6 +45,10 @@ setup() {
         [ -z "$(find . -type f ! -name README.md)" ]
 }
 
+@test "the drop-in is where the recipe for cron looks for it" {
+        cmp drmq/usr/share/doc/drmq/examples/10-no-sandbox.conf "$source_dir/systemd/10-no-sandbox.conf"
+}
+
 @test "the dashboard is where the gateway looks for it" {
         [ "$(cd drmq/usr/bin/../share/drmq/dashboard && echo *)" = 'icon.svg index main.css main.js' ]
 }

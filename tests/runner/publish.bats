@@ -14,6 +14,7 @@ setup() {
         chmod +x build/bin/drmqd
         printf '<!-- figures: headlines -->\n<!-- end of figures -->\n' >README.md
         printf '<!-- figures: %s -->\n<!-- end of figures -->\n' conditions peers >docs/performance.md
+        : >tests/bench/details.md
         cat >tests/bench/figures/plan.toml <<'END'
 command = [{ run = 'cat build/rate build/tie >>"$BENCH_TURNS"' }, { run = 'cat build/delay >>"$BENCH_TURNS"' }]
 table = [{ name = "peers", kind = "peers", heading = "Workload" }]
@@ -33,11 +34,11 @@ END
         git -c user.name=test -c user.email=test@localhost commit -qm test
 }
 
-pairs() { # ROW OWN:PEER...
+pairs() { # ROW OWN:PEER...; $peer names the peer
         local pair
 
         for pair in "${@:2}"; do
-                printf 'turn\t%s\t%s\t%s\n' "$1" Peer "${pair#*:}" "$1" DRMQ "${pair%:*}"
+                printf 'turn\t%s\t%s\t%s\n' "$1" "${peer-Peer}" "${pair#*:}" "$1" DRMQ "${pair%:*}"
         done >"build/$1"
 }
 
@@ -52,18 +53,18 @@ publish() { tests/bench/publish.py "$@"; }
         sed -i '/^headline/s/title/better = "lower", title/' tests/bench/figures/plan.toml
         git -c user.name=test -c user.email=test@localhost commit -qam direction
         publish run build/bin
-        grep -Fx '| Latency | 3.0 ms | Peer: 2.0 ms | Peer, 1.5× (1.5–3.0) |' README.md
+        grep -Fx '| Latency | 3.0 ms | Peer: 2.0 ms | 1.5× as long (1.5–3.0) |' README.md
 }
 
 @test "the tables show both sides and the better one, and the check fails if a page or the chart differs" {
         publish run build/bin
-        grep -Fx '| Rate | 3,000/s | Peer: 1,000/s | DRMQ, 3.0× (2.0–4.0) | 1 |' docs/performance.md
-        grep -Fx '| Delay | 3.0 ms | Peer: 2.0 ms | Peer, 1.5× (1.5–3.0) | 1 |' docs/performance.md
-        grep -Fx '| Tie | 20.0/s | Peer: 10.0/s | neither (0.90–2.0) | 2 |' docs/performance.md
+        grep -Fx '| Rate | 3,000/s | Peer: 1,000/s | 3.0× faster (2.0–4.0) | 1 |' docs/performance.md
+        grep -Fx '| Delay | 3.0 ms | Peer: 2.0 ms | 1.5× as long (1.5–3.0) | 1 |' docs/performance.md
+        grep -Fx '| Tie | 20.0/s | Peer: 10.0/s | 2.0× as fast (0.90–2.0), no clear winner | 2 |' docs/performance.md
         grep -Fx '2. Not synced.' docs/performance.md
         [ "$(grep -o '>[A-Za-z]* (only DRMQ syncs)<' docs/peers.svg)" = '>Tie (only DRMQ syncs)<' ]
         grep -F "Version 1.2.3 (commit $(git rev-parse --short=8 HEAD))" docs/performance.md
-        grep -Fx '| Latency | 3.0 ms | Peer: 2.0 ms | Peer, 1.5× (1.5–3.0) |' README.md
+        grep -Fx '| Latency | 3.0 ms | Peer: 2.0 ms | 1.5× as long (1.5–3.0) |' README.md
         [ "$(jq '.runs[1].turns.delay.DRMQ == [3, 3, 3, 3, 6]' tests/bench/results.json)" = true ]
 
         for file in README.md docs/performance.md docs/peers.svg; do
@@ -73,6 +74,61 @@ publish() { tests/bench/publish.py "$@"; }
                 [[ $output == *"$file differ"* ]]
                 publish generate
         done
+}
+
+@test "each ratio says what it compares, and the check also covers the page of details" {
+        cat >tests/bench/figures/costs.toml <<'END'
+command = [{ run = 'cat build/slow build/long build/bytes >>"$BENCH_TURNS"' }]
+table = [{ name = "costs", kind = "baseline", heading = "Cost" }]
+row = [
+  { table = "costs", id = "slow", title = "Slow", unit = "MB/s" },
+  { table = "costs", id = "long", title = "Long", unit = "s" },
+  { table = "costs", id = "bytes", title = "Bytes", unit = "", ratio = "as many bytes" },
+]
+END
+        printf '<!-- figures: costs -->\n<!-- end of figures -->\n' >tests/bench/details.md
+        pairs slow 1:2
+        pairs long 1:2
+        pairs bytes 4:2
+        pairs rate 1:4 1:4 1:4 1:4 1:2
+        publish run build/bin
+        grep -Fx '| Rate | 1.0/s | Peer: 4.0/s | 0.25× as fast (0.25–0.50) | 1 |' docs/performance.md
+        grep -Fx '| Slow | 1.0 MB/s | Peer: 2.0 MB/s | 0.50× as fast |' tests/bench/details.md
+        grep -Fx '| Long | 1.0 s | Peer: 2.0 s | 0.50× as long |' tests/bench/details.md
+        grep -Fx '| Bytes | 4.0 | Peer: 2.0 | 2.0× as many bytes |' tests/bench/details.md
+
+        sed -i 's/as long/as fast/' tests/bench/details.md
+        run -1 publish check
+        [[ $output == *'tests/bench/details.md differ'* ]]
+
+        sed -i 's/, ratio = "as many bytes"//' tests/bench/figures/costs.toml
+        run -1 publish generate
+        [[ $output == *'"bytes" is neither a rate nor a duration'* ]]
+}
+
+@test "a headline is rejected if either side was not steady" {
+        for peer in 'Peer (not steady)' 'Peer (DRMQ not steady)'; do
+                pairs delay 3:2 3:2 3:2 3:2 3:2
+                run -1 publish run build/bin
+                [[ $output == *"The headline \"delay\" was measured against \"$peer\""* ]]
+                run -1 grep steady README.md
+        done
+}
+
+@test "the worst tuned comparison is chosen among the steady rows" {
+        sed -i '/^headline/c headline = [{ worst = true, title = "Worst" }]' tests/bench/figures/plan.toml
+        publish run build/bin
+        grep -Fx '| Worst: Delay | 3.0 ms | Peer: 2.0 ms | 1.5× as long (1.5–3.0) |' README.md
+
+        pairs tie 1:2 1:2 1:2 1:2 1:2
+        peer='Peer (not steady)' pairs rate 1:9 1:9 1:9 1:9 1:9
+        publish run build/bin
+        grep -Fx '| Worst: Tie; only DRMQ syncs | 1.0/s | Peer: 2.0/s | 0.50× as fast (0.50–0.50) |' README.md
+        grep -F '| Rate | 1.0/s | Peer (not steady): 9.0/s |' docs/performance.md
+
+        sed -i 's/\tPeer\t/\tPeer (not steady)\t/' build/tie build/delay
+        run -1 publish run build/bin
+        [[ $output == *'No comparison with a tuned peer is steady'* ]]
 }
 
 @test "a failed command leaves no old figure, and a row needs five pairs and a committed product" {
@@ -89,7 +145,7 @@ publish() { tests/bench/publish.py "$@"; }
         pairs delay 1:2 1:2 1:2 1:2 1:2
         rm build/rate
         publish run build/bin delay
-        grep -F 'DRMQ, 2.0×' README.md
+        grep -F '2.0× faster' README.md
 
         touch main.c
         run -1 publish run build/bin delay
@@ -155,7 +211,7 @@ END
         cat >tests/bench/figures/parts.toml <<'END'
 command = [{ run = 'cd build; cat >>"$BENCH_TURNS"', parts = ["part-a", "part-b"], optional = true }]
 table = [{ name = "parts", kind = "baseline", heading = "Part", optional = true }]
-row = [{ table = "parts", id = "part-a", title = "A", unit = "" }, { table = "parts", id = "part-b", title = "B", unit = "" }]
+row = [{ table = "parts", id = "part-a", title = "A", unit = "/s" }, { table = "parts", id = "part-b", title = "B", unit = "/s" }]
 END
         printf '<!-- figures: parts -->\n<!-- end of figures -->\n' >>docs/performance.md
         pairs part-a 2:1
@@ -170,8 +226,8 @@ END
         sed -i s/failed/done/ build/part-a
         rm build/part-b
         publish run --no-profile build/bin part-a
-        grep -F '| A | 2.0 |' docs/performance.md
-        grep -F '| B | 3.0 |' docs/performance.md
+        grep -F '| A | 2.0/s |' docs/performance.md
+        grep -F '| B | 3.0/s |' docs/performance.md
         grep -F 'built without' docs/performance.md
 }
 
@@ -188,7 +244,7 @@ END
         pairs load 2:4 2:6 2:8
         pairs load-cpu 7:5 7:5 9:5
         publish run build/bin
-        grep -Fx '| Load | 2.0 ms | Peer: 6.0 ms | DRMQ, 3.0× (2.0–4.0) | 7.0 µs | 5.0 µs |' docs/performance.md
+        grep -Fx '| Load | 2.0 ms | Peer: 6.0 ms | 3.0× faster (2.0–4.0) | 7.0 µs | 5.0 µs |' docs/performance.md
         grep -F '| Later | not measured |' docs/performance.md
 
         sed -i 's/better = "lower", //' tests/bench/figures/loads.toml

@@ -254,3 +254,26 @@ work_with_free() {
 @test "so they do on three nodes" {
         work_with_free 3 5400
 }
+
+@test "a shell worker says that a full disk keeps it from continuing or joining" {
+        is_explained() { grep -q "Waiting for room to take or acknowledge messages: a node's disk is full" "$1"; }
+
+        use_defaults
+        policy=()
+        start_full 1 3000
+        mkfifo go
+        drmq-recv jobs -g workers --exec 'echo >>runs; [ ! -p go ] || { cat go; rm go; }' 2>worker.log 3>&- &
+        worker=$!
+        wait_until test -e runs
+        fallocate -l "$(($(free_kib) - 500))K" "$cluster/1/disk/more"
+        : >go
+        wait_until is_explained worker.log
+        run ! timeout 60 drmq-recv jobs -g late --timeout 2s -e --exec true
+        [[ $output == *"timed out waiting for room: a node's disk is full"* ]]
+        [ "$(grep -c 'Waiting for room' <<<"$output")" = 1 ]
+        rm "$cluster/1/disk/more"
+        free_disks
+        n_runs=$(wc -l <runs)
+        has_resumed() { [ "$(wc -l <runs)" -gt "$n_runs" ]; }
+        wait_until has_resumed
+}

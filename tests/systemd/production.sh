@@ -136,6 +136,7 @@ await_progress() {
         await has_lines jobs.out $(($(wc -l <jobs.out) + 1))
 }
 has_all() { sort -u "$1.out" | cmp -s - "$1.in"; }
+is_empty() { drmq-recv "$1" -e >left && [ ! -s left ]; }
 generate() { perl -e '$| = 1; until (-e "stop") { printf "%0200d\n", ++$n for 1 .. 10; select undef, undef, undef, 0.1 }' | tee "$1.in"; }
 prometheus_has() { curl -fsS --noproxy '*' -m 10 127.0.0.1:9090/api/v1/query --data-urlencode "query=$1" | jq -en 'input.data.result != []' >/dev/null; }
 node_pids() { for name in a b c; do on "$name" "echo $name \$(systemctl show -P MainPID drmqd@node1)"; done; }
@@ -196,10 +197,14 @@ set +a
 touch orders.out jobs.out
 generate orders | timeout 600 kcat -F /srv/shop/librdkafka.conf -E -P -t orders -X enable.idempotence=true &
 producers=($!)
-generate jobs | timeout 600 drmq-send jobs --timeout 2min &
-producers+=($!)
+# The queue deletes its finished jobs, so a second topic shows that drmq-send stores each message once and in order.
+drmqctl topics create shop-events
+for topic in jobs shop-events; do
+        generate "$topic" | timeout 600 drmq-send "$topic" --timeout 2min &
+        producers+=($!)
+done
 kcat -F /srv/shop/librdkafka.conf -E -C -t orders -o beginning -uq >orders.out &
-drmq-recv jobs -g shop --timeout 2min >jobs.out &
+drmq-recv jobs -g workers --timeout 2min >jobs.out &
 await prometheus_has 'sum(up) == 3'
 await_progress
 passed 'the clients and Prometheus connect with the written settings'
@@ -254,10 +259,9 @@ node_pids >after
 touch stop
 for pid in "${producers[@]}"; do wait "$pid"; done
 producers=()
-for topic in orders jobs; do
-        await has_all "$topic"
-        drmq-recv "$topic" -e | cmp - "$topic.in"
-done
+for topic in orders jobs; do await has_all "$topic"; done
+for topic in orders shop-events; do drmq-recv "$topic" -e | cmp - "$topic.in"; done
+await is_empty jobs
 [ "$(on a 'drmq-recv early -e')" = kept ]
 echo "# $(wc -l <orders.in) Kafka messages and $(wc -l <jobs.in) jobs" >&3
 passed 'an upgrade under load loses nothing'

@@ -1,14 +1,14 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The unit of docs/tasks.md with drmq-tasks and drmq-tasks-node. It needs `make deps-clients`.
+# The unit of docs/jobs/deploying.md with drmq-tasks and drmq-tasks-node. It needs `make deps-clients`.
 
 load machine
 
 unit=drmq-tasks@shop.service
 
-block() { # LANGUAGE
-        awk -v fence="\`\`\`$1" '/^```/ { inside = $0 == fence && !n++; next } inside' /src/docs/tasks.md
+block() { # LANGUAGE PAGE
+        awk -v fence="\`\`\`$1" '/^```/ { inside = $0 == fence && !n++; next } inside' "/src/docs/jobs/$2.md"
 }
 
 setup_file() {
@@ -16,9 +16,9 @@ setup_file() {
         useradd --system shop
         mkdir -p /etc/shop /opt/shop/node_modules
         ln -s /src/build/clients/node /opt/shop/node_modules/drmq
-        echo PYTHONPATH=/src/clients/python >/etc/shop/drmq.env
-        block python >/opt/shop/shop.py
-        block js >/opt/shop/shop.mjs
+        echo PYTHONPATH=/src/clients/python >/etc/shop/jobs.env
+        block python first-steps >/opt/shop/shop.py
+        block js first-steps >/opt/shop/shop.mjs
 }
 
 teardown() {
@@ -26,14 +26,14 @@ teardown() {
 }
 
 is_supervised() { # TASK COMMAND
-        block ini >"/etc/systemd/system/$unit"
+        block ini deploying >"/etc/systemd/system/$unit"
         override $unit ExecStart= "ExecStart=$2 --processes 1" WatchdogSec=5s WatchdogSignal=KILL RestartSec=0
         systemctl start $unit
         wait_until has_property $unit StatusText 'No gateway responds*'
 
         systemd-run -q -u drmq-dev@shop drmqctl dev
         wait_until has_property $unit StatusText 'Ready*'
-        (cd /src/clients/python && python3 -Bc "import drmq; drmq.Queue('mail').send({'task': '$1', 'args': [1]})")
+        (cd /src/clients/python && python3 -Bc "import drmq; drmq.Queue('shop').send({'task': '$1', 'args': [1]})")
         wait_until has_property $unit StatusText 'Ready; 0 running, 1 succeeded, 0 failed'
         let_time_pass 6 'longer than WatchdogSec'
         has_property $unit NRestarts 0
@@ -55,7 +55,7 @@ is_supervised() { # TASK COMMAND
 
 @test "at shutdown a task finishes before the gateway and the node stop, and does not run again" {
         remove_package_defaults
-        block ini >"/etc/systemd/system/$unit"
+        block ini deploying >"/etc/systemd/system/$unit"
         override $unit ExecStart= 'ExecStart=/usr/bin/python3 -m drmq slow --processes 1' RuntimeDirectory=shop
         cat /opt/shop/shop.py - >/opt/shop/slow.py <<'END'
 @app.task(queue="slow")

@@ -8,6 +8,7 @@ import { type Class, Codec } from "./codec.js";
 import { type DeadCallback, OnDead } from "./dead.js";
 import { DrmqError, PermanentFailure } from "./errors.js";
 import { Forwarder } from "./forwarder.js";
+import { guarded } from "./handlers.js";
 import { type AroundJob, ProcessHooks, inOwnScope, runAround } from "./hooks.js";
 import { type Job, type Outcome, type Policy, type RetryOptions, type RunningJob, UnknownTask, policyOf } from "./job.js";
 import { type Performer, workHere } from "./local.js";
@@ -99,7 +100,7 @@ export class App {
   readonly #outbox?: OutboxPool;
   readonly #codec = new Codec();
   readonly #onDead = new OnDead(this.#codec);
-  readonly #tasks = new Map<string, { queue: string; handler: TaskHandler; policy: Policy }>();
+  readonly #tasks = new Map<string, { queue: string; handler: TaskHandler; run: TaskHandler; policy: Policy }>();
   readonly #queues = new Map<string, Set<string>>(); // with the names of their tasks, also of the declared ones
   readonly #sharedQueues: readonly string[];
   readonly #schedules: Schedules;
@@ -122,7 +123,7 @@ export class App {
     this.#client = new Client(options, true);
   }
 
-  /** Defines a task. Its name is stored in its jobs, so keep it when you rename the function. */
+  /** Defines a task. Its name is stored in its jobs, so keep it when you rename the function. The handler cannot be a generator function, and gets no `done` callback. */
   task<Args extends unknown[], Result>(name: string, handler: (...args: Args) => Result): Task<Args, Stored<Awaited<Result>>>;
   task<Args extends unknown[], Result>(name: string, options: TaskOptions, handler: (...args: Args) => Result): Task<Args, Stored<Awaited<Result>>>;
   task(name: string, ...rest: [TaskHandler] | [TaskOptions, TaskHandler]): Task<never[], unknown> {
@@ -135,7 +136,7 @@ export class App {
     if (onDead !== undefined) this.#onDead.set(name, onDead);
     const { priority, keepResult, expires } = sending;
     addSchedule(this.#schedules, name, task.queue, { cron, zone, every, noOverlap, priority, keepResult, expires });
-    this.#tasks.set(name, { queue: task.queue, handler, policy: { ...policyOf({ backoff, delays, timeout }, softTimeout), attempts } });
+    this.#tasks.set(name, { queue: task.queue, handler, run: guarded(handler), policy: { ...policyOf({ backoff, delays, timeout }, softTimeout), attempts } });
     return task;
   }
 
@@ -302,7 +303,7 @@ export class App {
     if (typeof name !== "string" || !Array.isArray(args) || typeof kwargs !== "object" || !kwargs || Array.isArray(kwargs))
       throw new PermanentFailure('The job is not of the form {"task": NAME, "args": [...]}');
     const start = (key: string, text: string) => runStarter(this.#client, job.queue, new Set(this.#queues.keys()), key, text);
-    const task = name === STARTER ? { handler: start as TaskHandler, policy: DEFAULT_POLICY } : this.#tasks.get(name);
+    const task = name === STARTER ? { run: start as TaskHandler, policy: DEFAULT_POLICY } : this.#tasks.get(name);
     if (!task) throw new UnknownTask(`This worker has no task ${JSON.stringify(name)}`);
     Object.assign(job, { task: name, policy: task.policy });
     if ((job.message.attempt ?? 0) > (task.policy.attempts ?? Infinity))
@@ -311,8 +312,8 @@ export class App {
     const values = (Object.keys(kwargs).length > 0 ? [...args, kwargs] : args).map(decode);
     const summary = job.headers[SUMMARY_HEADER];
     if (summary) values.unshift(JSON.parse(summary));
-    const { handler } = task;
-    const call = () => handler(...(values as never[]));
+    const { run } = task;
+    const call = () => run(...(values as never[]));
     return task.policy.softTimeout ? () => job.limit(call) : call;
   }
 }

@@ -113,7 +113,10 @@ async function main(): Promise<void> {
     for (const order of lines) {
       if ("jobs" in order) for (const [ticket, queue, message, startBy] of order.jobs) queued.push({ ticket, queue, message, startBy });
       else if ("exit" in order) isExiting = true;
-      else if ("stop" in order) {
+      else if ("stop" in order && clock() > (order.readBy ?? Infinity)) {
+        report(["held up", order.stop]);
+        flush();
+      } else if ("stop" in order) {
         report(["stopping", order.stop]);
         flush();
         running.get(order.stop)?.stop(order.reason);

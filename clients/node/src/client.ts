@@ -9,7 +9,7 @@ import type { RunningJob } from "./job.js";
 import type { Performer } from "./local.js";
 import type { Sent } from "./results.js";
 import { type Headers, traceHeaders } from "./trace.js";
-import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, asId, asText, encode, epochMs, isDate, milliseconds, rejectOptions, takeBatch } from "./values.js";
+import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, asId, asText, encode, encodeData, epochMs, isDate, milliseconds, rejectOptions, takeBatch, warnOnce } from "./values.js";
 
 export const REQUEST_BYTES = 1 << 20;
 export const SOCKETS_MAX = 128;
@@ -95,6 +95,19 @@ export type NewMessage = { value: string; dedup_id?: string; replace?: true; key
 const connect = (address: Address) => ({ address, gateway: new Gateway(address, SOCKETS_MAX), created: new Map<string, Promise<void>>() });
 export const topicPath = (topic: string) => `/topics/${encodeURIComponent(topic)}`;
 
+/** Returns an error that describes the whole call. The gateway counts only the `posted` jobs of the failed request. */
+function withCount(error: GatewayError, earlier: object[], posted: number, total: number, hasIds: boolean): GatewayError {
+  const known: unknown[] = earlier.concat(Array.isArray(error.problem.results) ? error.problem.results : []);
+  const results = Array.from({ length: total }, (_, i) => known[i] ?? null);
+  const count = results.filter(Boolean).length;
+  const invalid = /Invalid message (\d+), on line \d+(: .*) Nothing was sent\.$/s.exec(error.message);
+  if (invalid && earlier.length === 0) return new GatewayError(error.message, error.status, { ...error.problem, count, results });
+  const cause = invalid ? `${error.message.slice(0, invalid.index)}Invalid message ${earlier.length + Number(invalid[1])}${invalid[2]}` : error.message;
+  const doubtful = !invalid && (hasIds || error.retriable) ? earlier.length + posted - count : 0; // the gateway does not list the stored jobs if they have ids
+  const detail = `${cause.replace(/\.$/, "")}. ${count} of the ${total} jobs were stored${doubtful > 0 ? `, and up to ${doubtful} more may be` : ""}`;
+  return Object.assign(new GatewayError(detail, error.status, { ...error.problem, detail, count, results }), { retriable: error.retriable });
+}
+
 export class Client {
   readonly group: string;
   longPolls = 0;
@@ -152,12 +165,13 @@ export class Client {
     }
     const keep = keepResult === undefined ? undefined : String(milliseconds("keepResult", keepResult, 1, KEEP_MS_MAX));
     const headers = { ...trace, ...own, ...(keep && { [KEEP_HEADER]: keep, [GROUP_HEADER]: this.#resultGroup }) };
+    if (Number.isNaN(delay)) warnOnce("delay", "A job has the delay NaN, so it is due at once. Was the delay computed from an invalid Date?");
     const delay_ms = (delay && milliseconds("delay", delay)) || undefined;
     if (startAt !== undefined && delay !== undefined) throw new TypeError("Pass either delay or startAt");
     const deliver_at_ms = startAt === undefined ? undefined : epochMs("startAt", startAt);
     const expiry = expires === undefined ? {} : isDate(expires) ? { expires_at_ms: epochMs("expires", expires) } : { ttl_ms: milliseconds("expires", expires, 1) };
     if ((expiry.expires_at_ms ?? Infinity) <= (deliver_at_ms ?? 0)) throw new RangeError("expires must be later than startAt");
-    return { value: encode(data), dedup_id: asId(id), ...replacing, key: asText(key), priority, delay_ms, deliver_at_ms, ...expiry, headers: Object.keys(headers).length > 0 ? headers : undefined };
+    return { value: encodeData(data), dedup_id: asId(id), ...replacing, key: asText(key), priority, delay_ms, deliver_at_ms, ...expiry, headers: Object.keys(headers).length > 0 ? headers : undefined };
   }
 
   async send(topic: string, jobs: readonly NewJob<unknown>[]): Promise<Sent[]> {
@@ -170,6 +184,9 @@ export class Client {
       return encode(message);
     });
     const sent: Sent[] = [];
+    const stored: object[] = [];
+    const fail = (posted: number) => (error: unknown) =>
+      Promise.reject(error instanceof GatewayError && jobs.length > 1 ? withCount(error, stored, posted, jobs.length, hasIds) : error);
     for (const run: string[] = []; messages.length > 0 || run.length > 0; ) {
       // The jobs of a request must agree in these options.
       const { untilFinished, replace }: SendOptions = jobs[sent.length];
@@ -177,9 +194,10 @@ export class Client {
         const end = jobs.findIndex((job, i) => i > sent.length && (!job.untilFinished !== !untilFinished || !job.replace !== !replace));
         for (const message of messages.splice(0, end < 0 ? Infinity : end - sent.length)) run.push(message);
       }
-      await this.#create(topic);
+      await this.#create(topic).catch(fail(0));
       const path = `${topicPath(topic)}/produce${untilFinished ? "?dedup_until=finished" : ""}`;
-      const body = `[${takeBatch(run, REQUEST_BYTES, String).join()}]`;
+      const batch = takeBatch(run, REQUEST_BYTES, String);
+      const body = `[${batch.join()}]`;
       const post = (headers?: Record<string, string>) =>
         this.request<{ results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] }>({ method: "POST", path, body, headers });
       const key = hasIds && !untilFinished && !replace ? undefined : { "Idempotency-Key": randomUUID() };
@@ -189,7 +207,8 @@ export class Client {
         if (!this.#hasOldGateway) process.emitWarning("Until the gateway is upgraded, a job with untilFinished can be stored twice");
         this.#hasOldGateway = true;
         return post();
-      });
+      }).catch(fail(batch.length));
+      stored.push(...results);
       for (const [i, result] of results.entries()) if (result.replaced_other_task) process.emitWarning(replacedTaskWarning(topic, asText(jobs[sent.length + i].id)));
       for (const { partition, offset, duplicate = false } of results) sent.push({ id: `${partition}:${offset}`, duplicate, replaces: replace ? asText(jobs[sent.length].id) : undefined });
     }

@@ -8,7 +8,7 @@ import { isFromStop, signalsAreKnown } from "./programs.js";
 import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
 import type { Headers } from "./trace.js";
-import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, SCHEDULE_HEADER, UNSTORED, encode, milliseconds } from "./values.js";
+import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, SCHEDULE_HEADER, UNSTORED, encode, encodeData, milliseconds, parseData, warnOnce } from "./values.js";
 
 export const RESULT_BYTES_MAX = 200_000;
 const PROGRESS_BYTES_MAX = 1024;
@@ -255,7 +255,7 @@ export class RunningJob implements Job<unknown> {
 
   parse(): this {
     try {
-      this.data = JSON.parse(this.message.value ?? "");
+      this.data = parseData(this.message.value ?? "");
     } catch (error) {
       throw new PermanentFailure(`The job is not JSON: ${error}`);
     }
@@ -265,7 +265,9 @@ export class RunningJob implements Job<unknown> {
   /** `convert` prepares the return value for JSON, if it is stored. */
   async run(handler: () => unknown, convert = (value: unknown) => value): Promise<Outcome> {
     try {
-      const result = this.#keep(await handler(), convert);
+      const returned = await handler();
+      if (typeof returned === "object" && types.isGeneratorObject(returned)) warnOnce("generator", "A handler has returned a generator, which nothing runs. Its job counts as done");
+      const result = this.#keep(returned, convert);
       this.#hasEnded = true;
       if (!this.#followUps) return { route: "ack", result };
       const { jobs, batches } = this.#followUps;
@@ -285,7 +287,7 @@ export class RunningJob implements Job<unknown> {
     if (!/^[1-9]\d{0,18}$/.test(keep)) return undefined;
     let value, problem;
     try {
-      value = encode(convert(returned));
+      value = encodeData(convert(returned));
       const size = Buffer.byteLength(value);
       if (size > RESULT_BYTES_MAX) problem = `The result has ${size} bytes, and the limit is ${RESULT_BYTES_MAX}`;
     } catch (error) {

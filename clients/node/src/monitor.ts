@@ -2,7 +2,7 @@
 // Reads a queue's counts and its dead letters, for an application's own status pages.
 import { type Client, capturing, topicPath } from "./client.js";
 import { DrmqError, GatewayError, ignoring, isRetriable } from "./errors.js";
-import { rejectOptions } from "./values.js";
+import { parseData, rejectOptions } from "./values.js";
 
 const PAGE_MAX = 1000;
 
@@ -60,7 +60,7 @@ function failedJob<Data>({ origin, id, task, value, error, stderr, reason, attem
     attempts: attempts ?? undefined, failedAt: dead_at ? new Date(dead_at) : undefined,
   };
   try {
-    return { ...job, data: JSON.parse(value ?? "") };
+    return { ...job, data: parseData(value ?? "") as Data };
   } catch {
     return job;
   }

@@ -14,15 +14,16 @@ export type Manifest = { address: Address; hasOutbox: boolean; schedules: Schedu
 export type Order =
   | { jobs: [ticket: number, queue: string, message: Message, startBy: number][] }
   | { lost: number }
-  | { stop: number; reason: string }
+  | { stop: number; reason: string; readBy?: number }
   | { exit: true };
 
-/** From the child, on descriptor 4. "late" takes back a "start". */
+/** From the child, on descriptor 4. "late" takes back a "start". "held up" declines an order to stop that was read after its `readBy`. */
 export type Report =
   | ["ready", Manifest]
   | ["start", ticket: number]
   | ["progress", ticket: number, text: string]
   | ["stopping", ticket: number]
+  | ["held up", ticket: number]
   | ["late", ticket: number]
   | ["end", ticket: number, outcome: Outcome, ms: number]
   | ["full", bytes: number]

@@ -3,6 +3,9 @@
 //
 // A child gets short jobs in batches. It reports the start and the end of each with a blocking write, so the parent
 // knows exactly which jobs a dead child was running, and loses none of its outcomes.
+//
+// A job that passes its limit while the event loop is blocked may only have waited for another job. Once the loop runs
+// again, it gets one short extension.
 import { type ChildProcess, spawn } from "node:child_process";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
@@ -27,6 +30,8 @@ const LOAD_MS = 300_000;
 const EXIT_MS = 5000;
 // For a job that is asked to stop.
 const GRACE_MS = 5000;
+// A child that reads an order later than this was blocked.
+const HELD_UP_MS = 250;
 // How long a child that runs no job may leave its orders unread.
 const STUCK_MS = 60_000;
 // How often a job is run again without losing an attempt, because another job seems to have ended its process.
@@ -164,10 +169,11 @@ export class Pool implements Runner {
       }
       for (const [ticket, job] of child.running) {
         const { timeout = Infinity } = this.#policy(job);
-        if (!job.stop && (job.isCancelled || now > job.begin + timeout)) {
+        if (!job.stop && (job.isCancelled || now > (job.extendedUntil ?? job.begin + timeout))) {
           const reason = job.isCancelled ? "was cancelled" : `exceeded its time limit of ${timeout} ms`;
           job.stop = { reason, killAt: job.isCancelled || this.options.concurrency > 1 ? now + GRACE_MS : now };
-          child.send({ stop: ticket, reason });
+          const mayExtend = !job.isCancelled && job.extendedUntil === undefined && child.running.size > 1;
+          child.send({ stop: ticket, reason, readBy: mayExtend ? clock() + HELD_UP_MS : undefined });
         }
         if (!job.stop || now < job.stop.killAt || child.isKilled) continue;
         child.end = { reason: `was killed, because job ${job.id} ${job.stop.reason}`, ticket };
@@ -253,6 +259,11 @@ export class Pool implements Runner {
       }
       case "stopping":
         return void Object.assign(child.running.get(report[1])?.stop ?? {}, { isHeard: true });
+      case "held up": {
+        const job = child.running.get(report[1]);
+        if (!job || child.isKilled) return;
+        return void Object.assign(job, { stop: undefined, extendedUntil: performance.now() + Math.min(this.#policy(job).timeout ?? 0, GRACE_MS) });
+      }
       case "late":
       case "end": {
         const job = child.running.get(report[1]);
@@ -299,7 +310,7 @@ export class Pool implements Runner {
     // If the event loop was running, no other job kept this one from stopping.
     const isCauseKnown = child.running.get(ticket ?? 0)?.stop?.isHeard;
     for (const [own, job] of child.running) {
-      const isGuilty = isCauseKnown ? own === ticket : child.running.size === 1 && ((ticket ?? own) === own || job.excuses >= EXCUSES_MAX);
+      const isGuilty = isCauseKnown ? job.stop?.isHeard : child.running.size === 1 && ((ticket ?? own) === own || job.excuses >= EXCUSES_MAX);
       if (this.#isInterrupted || job.isCancelled) this.worker?.finish(job, RELEASE);
       else if (isGuilty) this.worker?.finish(job, { ...failure(this.#policy(job), job.message, text), isExcusable: !job.stop && isStop(exitCode, signalCode) });
       else again.push(Object.assign(job, { isIsolated: !isCauseKnown || job.excuses > 0, excuses: job.excuses + 1 }));

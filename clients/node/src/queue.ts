@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A queue of plain JSON jobs, with one handler for all of them.
 import { Client, type NewJob, type QueueOptions, type ScheduleOptions, type SendOptions } from "./client.js";
+import { checkHandler, guarded } from "./handlers.js";
 import { CLIENT, type Job, type RetryOptions, type RunningJob, policyOf } from "./job.js";
 import { workHere } from "./local.js";
 import { type FailedJob, type QueueCounts, counts, failed, ping } from "./monitor.js";
@@ -9,7 +10,7 @@ import { traced } from "./trace.js";
 import { type Limits, type QueueLimits, limitsOf } from "./values.js";
 import type { WorkerOptions } from "./worker.js";
 
-/** A function that runs a job. If it throws, the attempt fails. */
+/** A function that runs a job. If it throws, the attempt fails. It cannot be a generator function, and gets no `done` callback. */
 export type Handler<Data, Result> = (job: Job<Data>) => Result | Promise<Result>;
 
 /** The options of `Queue.work`. */
@@ -45,7 +46,13 @@ export class Queue<Data = unknown, Result = unknown> {
     return (await this.sendMany([{ ...options, data }]))[0];
   }
 
-  /** Stores several jobs with few requests. After an error, some of them may be stored. */
+  /**
+   * Stores several jobs with few requests. Nothing is sent unless all of them can be encoded.
+   *
+   * After a GatewayError, `problem.count` is the number of jobs that are known to be stored. They need not be the first
+   * ones: `problem.results` has the position of each, in the order of the jobs, and null for the others. If the message
+   * says that more may be stored, only ids make it safe to send the others again.
+   */
   async sendMany(jobs: readonly NewJob<Data>[]): Promise<SentJob<Result>[]> {
     const sent = await traced(this.name, this.name, undefined, () => this.#client.send(this.name, jobs));
     return sent.map((one) => sentJob(this.#client, this.name, one));
@@ -85,10 +92,12 @@ export class Queue<Data = unknown, Result = unknown> {
   /** Runs the handler for each job. It resolves after SIGTERM, SIGINT or `options.signal`, once the running jobs are finished. */
   async work(handler: Handler<Data, Result>, { attempts, backoff, delays, timeout, ...options }: WorkOptions = {}): Promise<void> {
     if (typeof handler !== "function") throw new TypeError("The handler must be a function");
+    checkHandler(handler, 1);
+    const call = guarded(handler);
     const policy = { ...policyOf({ backoff, delays, timeout }), groupAttempts: attempts };
     const perform = (job: RunningJob) => {
       job.policy = policy;
-      return job.run(() => traced(this.name, this.name, job, async () => handler(job.parse() as Job<Data>)));
+      return job.run(() => traced(this.name, this.name, job, async () => call(job.parse() as Job<Data>)));
     };
     this.#client.served.add(this.name);
     const source = { name: this.name, path: this.#client.queuePath(this.name), attempts, limits: this.#limits };

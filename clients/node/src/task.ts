@@ -93,7 +93,7 @@ export class Task<Args extends unknown[], Result> {
     return (await this.sendMany([args]))[0];
   }
 
-  /** Sends a job for each list of arguments. After an error, some of the jobs may be stored. */
+  /** Sends a job for each list of arguments. `Queue.sendMany` explains how to resume after an error. */
   async sendMany(calls: readonly Readonly<Args>[]): Promise<SentJob<Result>[]> {
     const { client, outbox } = this.#owner;
     if (this.#options.id !== undefined && calls.length > 1) throw new TypeError("Several jobs cannot have the same id");

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Conversions between JavaScript values and those of the HTTP API.
+import { types } from "node:util";
 
 /** Milliseconds, or a number with a unit, such as "30s" or "1h". */
 export type Duration = number | string;
@@ -64,6 +65,38 @@ export function encode(value: unknown): string {
   return text;
 }
 
+const warned = new Set<string>();
+
+export function warnOnce(subject: string, text: string): void {
+  if (!warned.has(subject)) process.emitWarning(text);
+  warned.add(subject);
+}
+
+/** The value has been written as JSON, so it has no cycles. */
+function hasCollection(value: unknown): boolean {
+  if (typeof value !== "object" || value === null || "toJSON" in value) return false;
+  if (Array.isArray(value)) return value.some(hasCollection);
+  return (Symbol.iterator in value && (types.isMap(value) || types.isSet(value))) || Object.values(value).some(hasCollection);
+}
+
+/** Like `encode`, for the data or the result of a job. It warns once if content is lost. */
+export function encodeData(value: unknown): string {
+  const text = encode(value);
+  if (text.includes("{}") && !warned.has("collection") && hasCollection(value))
+    warnOnce("collection", "A Set or a Map in the data or the result of a job is sent as {}. Convert it to an array or a plain object");
+  return text;
+}
+
+/** Like JSON.parse, for the data or the result of a job. It warns once if an integer is rounded. */
+export function parseData(text: string): unknown {
+  const value: unknown = JSON.parse(text);
+  if (!/(?:^|[:,[\s-])\d{16}/.test(text) || warned.has("integer")) return value;
+  const numbers = text.replace(/\\./g, "").replace(/"[^"]*"/g, "").match(/[\d.eE+-]{16,}/g) ?? [];
+  if (numbers.some((digits) => /^-?\d+$/.test(digits) && String(Number(digits)) !== digits))
+    warnOnce("integer", "An integer in the data or the result of a job is beyond 2^53, and has been rounded. Send such numbers as strings");
+  return value;
+}
+
 /** Returns the string that an object such as a Date or an ObjectId gives for itself. */
 export function ownText(value: object): string | undefined {
   const { toJSON, toString } = value as Record<string, unknown>;
@@ -99,7 +132,7 @@ export function unstored(json: unknown): string | undefined {
 export function decodeResult(value: Bytes): unknown {
   if (typeof value !== "string") return Buffer.from(value.base64, "base64");
   try {
-    return JSON.parse(value);
+    return parseData(value);
   } catch {
     return value;
   }

@@ -89,6 +89,8 @@ export class HeldJob {
   isCancelled = false;
   /** Its child was asked to stop it, and is killed at `killAt`. */
   stop?: { reason: string; killAt: number; isHeard?: boolean };
+  /** The end of the extension of its time limit, which it gets once if the event loop was blocked. */
+  extendedUntil?: number;
   isSlow = false;
   onLost?: () => void;
   /** It was running in a child that died, and must not share the next one. */
@@ -243,7 +245,7 @@ export class Worker {
   /** Takes back jobs that the runner has not run to their end. They are the next to run. */
   putBack(jobs: HeldJob[]): void {
     if (jobs.length === 0) return;
-    for (const job of jobs) this.#taken.delete(Object.assign(job, { begin: Infinity, onLost: undefined, stop: undefined }));
+    for (const job of jobs) this.#taken.delete(Object.assign(job, { begin: Infinity, onLost: undefined, stop: undefined, extendedUntil: undefined }));
     this.waiting.unshift(...jobs);
     this.#release((job) => this.#isStopping || job.isLost || job.isCancelled);
   }

@@ -98,3 +98,17 @@ export const slow = app.task("slow", on("progress"), () => {
   for (let done = 1; done <= 3; done++) currentJob().progress({ done, total: 10 });
   return hold("progress");
 });
+
+export const overdue = ["1s", "2s"].map((timeout) => app.task(`overdue ${timeout}`, on("overdue", { timeout, attempts: 1 }), () => {
+  currentJob().signal.addEventListener("abort", () => note("asked"));
+  return hold("overdue");
+}));
+export const latecomer = app.task("latecomer", on("overdue", { attempts: 1 }), () => String(process.pid));
+export const heldUp = app.task("heldUp", on("held", { timeout: "2s", attempts: 1 }), async (steps: number) => {
+  note("held");
+  for (let i = 0; i < steps; i++) await sleep(100, 0, { signal: currentJob().signal });
+});
+export const holdsUp = app.task("holdsUp", on("held", { attempts: 1 }), async () => {
+  while (!existsSync("held")) await sleep(10);
+  block(3500);
+});

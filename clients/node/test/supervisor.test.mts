@@ -154,6 +154,23 @@ describe("the supervised worker", { concurrency: 4 }, () => {
     assert.deepEqual(await results([job, await tasks.holds.failover.send("failover")]), [1, 1]);
   });
 
+  it("fails all jobs that are past their limit, and uses their child's other slots meanwhile", async (t) => {
+    const jobs = [await tasks.overdue[0].send(), await tasks.overdue[1].send()];
+    supervise(t, "--queues=overdue --concurrency=4");
+    await started("asked");
+    assert.equal(await (await tasks.latecomer.send()).result(wait), lines("overdue")[0]);
+    for (const job of jobs) await assert.rejects(job.result(wait), /exceeded its time limit/);
+    assert.equal(lines("overdue").length, 2);
+  });
+
+  it("extends a limit once if another job has blocked the event loop", async (t) => {
+    const [short, endless] = await tasks.heldUp.sendMany([[8], [10_000]]);
+    const blocker = await tasks.holdsUp.send();
+    supervise(t, "--queues=held --concurrency=4");
+    assert.deepEqual(await results([short, blocker]), [null, null]);
+    await assert.rejects(endless.result(wait), /exceeded its time limit/);
+  });
+
   it("explains why it cannot start", async (t) => {
     writeFileSync("empty.cjs", "");
     for (const [args, status, pattern, env] of [

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Callable, Container, Coroutine, Itera
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Concatenate, Generic, NamedTuple, ParamSpec, Protocol, TypeVar, cast, overload
 
 from . import _batch, _hooks, _loop, _orm, _outbox, _sqlalchemy, _threads, _trace
 from ._batch import STARTER, Batch, OutboxBatch
@@ -24,10 +24,12 @@ from ._dead import DeadJob, OnDead
 from ._dsn import Dsn
 from ._errors import Error, GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry, Snooze
 from ._forwarder import Forwarder
+from ._generators import checked
 from ._job import Backoff, Job, Policy, UnknownTask, current, current_job
 from ._leases import Source
 from ._log import log
 from ._models import InvalidValue, Parameters, Typed
+from ._names import Definition, definition_of, is_repeated, is_same
 from ._outbox_table import Connector
 from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
 from ._schedules import Schedules
@@ -41,6 +43,7 @@ ATTEMPTS, BACKOFF, TIMEOUT = 35, ("2s", "1h"), "30min"
 SCHEDULE_OPTIONS = {"key", "priority", "expires", "keep_result", "headers"}
 OUTBOX_POLL_SECONDS = 0.05
 IN_OUTBOX = "It is still in the outbox, or its transaction has not committed"
+OWN_NAME = "Give each its own, with app.task(name=...)"
 
 P = ParamSpec("P")
 Q = ParamSpec("Q")
@@ -186,6 +189,7 @@ class Task(Generic[P, R]):
         self._signature = signature_of(function)
         self._bound: tuple[tuple[Any, ...], dict[str, Any]] = (), {}
         self._shared: list[Parameters] = []
+        self._identity = object()  # which its copies share
 
     def __repr__(self) -> str:
         return f"<Task {self.name}>"
@@ -198,9 +202,10 @@ class Task(Generic[P, R]):
         vars(task).update(vars(self))
         return task
 
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         if Capturing.gateway and not current.get():
-            return cast(R, Capturing.gateway.call(self, args, kwargs))
+            if self._identity not in self.app._replaced:  # such a task cannot be a job
+                return cast(R, Capturing.gateway.call(self, args, kwargs))
         return cast(R, self.function(*args, *self._bound[0], **kwargs, **self._bound[1]))
 
     def options(
@@ -229,11 +234,11 @@ class Task(Generic[P, R]):
         task._options = self._options | {name: value for name, value in given.items() if value is not None}
         return task
 
-    def send(self, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
+    def send(self, /, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
         """Stores a job that calls the task with these arguments. Use `options` for a delay, an id or a priority."""
         return self._send([self._data(args, kwargs)])[0]
 
-    async def send_async(self, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
+    async def send_async(self, /, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
         """Like `send`. Cancelling it ends the retries, but its first attempt may still store the job."""
         connection = self._options.get("connection")
         if _outbox.is_async(connection) and not any(map(inspect.iscoroutinefunction, self.app._before_send)):
@@ -261,11 +266,11 @@ class Task(Generic[P, R]):
         return await self.app._in_thread(lambda: function(task), connection, self.app.queue(self.queue))
 
     def send_many(self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
-        """Sends one job for each item, with few requests. After an error, some of them may be stored."""
+        """Sends one job for each item, with few requests. `Queue.send_many` explains how to resume after an error."""
         task = cast(Task[..., R], self)
         return task._send(list(task._each(items)))
 
-    def chain(self, *args: P.args, **kwargs: P.kwargs) -> None:
+    def chain(self, /, *args: P.args, **kwargs: P.kwargs) -> None:
         """In a handler: sends the job atomically with the acknowledgement of the current one, or not at all."""
         self._reject_connection()
         job = current_job(), self.name, self._data(args, kwargs), self._send_options()
@@ -305,7 +310,7 @@ class Task(Generic[P, R]):
         task._follow_commit(parent._add_follow_up, "batches", task._upload(items, then, on_failure, fields))
 
     def bind(  # type: ignore[misc]
-        self: Callable[Concatenate[Batch[T], Q], object], *args: Q.args, **kwargs: Q.kwargs
+        self: Callable[Concatenate[Batch[T], Q], object], /, *args: Q.args, **kwargs: Q.kwargs
     ) -> "Task[[Batch[T]], R]":
         """Returns a callback for a batch, which gets these arguments after the batch."""
         task = copy.copy(cast(Task[..., R], self))
@@ -373,6 +378,8 @@ class Task(Generic[P, R]):
             )
 
     def _data(self, args: Sequence[Any], kwargs: dict[str, Any], before: Sequence[None] = ()) -> dict[str, Any]:
+        if self._identity in self.app._replaced:
+            raise ValueError(f"Cannot send task {self.name}, because another function has taken its name. {OWN_NAME}")
         args, kwargs = [*args, *self._bound[0]], kwargs | self._bound[1]
         self._check_arguments([*before, *args], kwargs)
         if Capturing.gateway:
@@ -515,6 +522,12 @@ def name_of(function: Callable[..., Any]) -> str:
     return f"{module}.{function.__qualname__}"
 
 
+class Registered(NamedTuple):
+    definition: Definition
+    is_scheduled: bool
+    identities: list[object]  # of the task, and of its earlier definitions
+
+
 class App:
     """A set of tasks. The arguments are those of `Queue`; the environment is read at the first use.
 
@@ -547,6 +560,8 @@ class App:
         self._outbox: Connector | None = self._dsn.connect if self._dsn else None
         self._ids_per_task = ids_per_task
         self.tasks: dict[str, Task[..., Any]] = {}
+        self._definitions: dict[str, Registered] = {}  # by name
+        self._replaced: set[object] = set()  # the identities of tasks whose names now belong to other functions
         self._settings: dict[str, Any] = dict(
             url=url, token=token, token_file=token_file, group=group, timeout=timeout, ca=ca
         )
@@ -588,10 +603,11 @@ class App:
         """A decorator that makes a plain or an async function a task.
 
         With `cron` or `every`, workers declare a schedule for it; see `Queue.schedule`. The app then needs a name.
+        A generator function cannot be a task. Its body would not run, so its jobs become dead letters.
 
         Args:
             name: The name that is stored in the jobs. The default is MODULE.FUNCTION, so set it before you move the
-                function.
+                function. Functions from one factory need a name each; otherwise only the last can be sent.
             queue: The queue to which the jobs are sent. The default is the app's.
             timeout: An attempt fails after this time. The default is 30 minutes, and None means no limit.
             attempts: The job becomes a dead letter after this many failures. The default is 35, which take about a day.
@@ -618,6 +634,7 @@ class App:
             task: Task[..., Any] = Task(self, function, name or name_of(function), topic, policy, options)
             if (other := self.tasks.get(task.name)) and name_of(other.function) != name_of(function):
                 raise ValueError(f"The task name {task.name!r} is already used by {name_of(other.function)}")
+            self._claim_name(task, bool(timing))
             if on_dead is not None:
                 self._on_dead.set(task.name, on_dead)
             if timing:
@@ -630,6 +647,22 @@ class App:
             return task
 
         return register if function is None else register(function)
+
+    def _claim_name(self, task: Task[..., Any], is_scheduled: bool) -> None:
+        """A test may define its task again. That is harmless unless jobs are still sent to the earlier function."""
+        new = Registered(definition_of(task.function), is_scheduled, [task._identity])
+        old = self._definitions.get(task.name) if task.name in self.tasks else None
+        if old and is_repeated(old.definition, new.definition):
+            new.identities.extend(old.identities)
+        elif old and is_same(old.definition.function, task.function, ignores_objects=True):
+            new.identities.extend(old.identities)
+            log.warning("Task %s is defined again with other objects, which all of its jobs now use", task.name)
+        elif old:
+            if old.is_scheduled:
+                raise ValueError(f"The task name {task.name!r} is already used by a scheduled function. {OWN_NAME}")
+            self._replaced.update(old.identities)
+            log.warning("Two functions have the task name %s, and only the later can be sent. %s", task.name, OWN_NAME)
+        self._definitions[task.name] = new
 
     def on_dead(self, callback: DeadCallback) -> DeadCallback:
         """Names the task that gets a `DeadJob` when a job becomes a dead letter, unless its task has its own `on_dead`.
@@ -832,7 +865,7 @@ class App:
             try:
                 _orm.close_broken()
                 task = self._prepare(name, job)
-                job._keep(self._call(task, job), task._result.pack)
+                job._keep(checked(self._call(task, job), task.function), task._result.pack)
             except BaseException as raised:
                 error = raised
                 if task:

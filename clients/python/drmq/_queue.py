@@ -45,6 +45,7 @@ from ._worker import Handler, Worker
 BATCH_JOBS = 1000
 BATCH_BYTES = 1 << 20
 TEST_URL = "DRMQ_TEST_URL"  # set by the pytest fixture
+INVALID_MESSAGE = re.compile(r"Invalid message (\d+), on line \d+(: .*) Nothing was sent\.$", re.DOTALL)
 
 T = TypeVar("T")
 
@@ -140,6 +141,23 @@ def batches(messages: list[str]) -> Iterator[list[str]]:
         size += length
     if messages:
         yield messages[first:]
+
+
+def count_stored(error: GatewayError, earlier: list[dict[str, Any]], posted: int, total: int, has_ids: bool) -> None:
+    """Makes the error describe the whole call. The gateway counts only the `posted` jobs of the failed request."""
+    own = error.problem.get("results") or [None] * posted
+    results = [*earlier, *own, *[None] * (total - len(earlier) - len(own))]
+    count = total - results.count(None)
+    text = str(error)
+    if invalid := INVALID_MESSAGE.search(text):
+        if not earlier:
+            error.problem = error.problem | {"count": count, "results": results}
+            return
+        text = f"{text[:invalid.start()]}Invalid message {len(earlier) + int(invalid[1])}{invalid[2]}"
+    text = f"{text.rstrip('.')}. {count} of the {total} jobs were stored"
+    if not invalid and (has_ids or error.retriable) and None in own:  # with ids, the gateway lists no stored jobs
+        text += f", and up to {own.count(None)} more may be"
+    error.args, error.problem = (text,), error.problem | {"detail": text, "count": count, "results": results}
 
 
 def deadline_of(timeout: Duration | None) -> float:
@@ -456,7 +474,11 @@ class Queue:
     def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
         """Stores several jobs with few requests.
 
-        Each item is a job's data, or a NewJob. After an error, some of them may be stored.
+        Each item is a job's data, or a NewJob. Nothing is sent unless all items can be encoded.
+
+        After a GatewayError, `problem["count"]` is the number of jobs that are known to be stored. They need not be
+        the first ones: `problem["results"]` has the position of each, in the order of the items, and None for the
+        others. If the message says that more may be stored, only ids make it safe to send the others again.
         """
         if isinstance(jobs, str | bytes | dict):
             raise TypeError("send_many takes a list of jobs; use send for a single one")
@@ -466,6 +488,7 @@ class Queue:
         # Ordinary ids make a request safe to repeat. Any other request needs an idempotency key.
         has_ids = any(job.id is not None for job in new)
         sent: list[SentJob] = []
+        results: list[dict[str, Any]] = []
         with _trace.sending(name, self.name) as trace:
             # The jobs of a request must agree in the options until_finished and replace.
             requests = [
@@ -474,26 +497,37 @@ class Queue:
                 for batch in batches([encode(message_of(job, has_ids, self._result_group, trace)) for job in jobs])
             ]
             for query, replace, batch in requests:
-                self._create()
-                path, body = f"{self._path}/produce{query}", f"[{','.join(batch)}]"
-                key = uuid.uuid4().hex if query or replace or not has_ids else None
+                posted = 0
                 try:
-                    reply = self._produce(functools.partial(self._request, "POST", path, body, key))
+                    self._create()
+                    posted = len(batch)
+                    reply = self._post_jobs(batch, query, replace, has_ids)
                 except GatewayError as error:
-                    if replace:
-                        raise explained("The option replace", error) from None
-                    if not query or error.status != 400 or "Idempotency-Key" not in str(error):
-                        raise
-                    if not self._has_old_gateway:
-                        self._has_old_gateway = True
-                        log.warning("Until the gateway is upgraded, a job with until_finished can be stored twice")
-                    reply = self._request("POST", path, body)
+                    if len(new) > 1:
+                        count_stored(error, results, posted, len(new), has_ids)
+                    raise
+                results += reply["results"]
                 for r in reply["results"]:
                     id = new[len(sent)].id if replace else None
                     if r.get("replaced_other_task"):
                         warn_of_replaced_task(self.name, id)
                     sent.append(SentJob(self, f"{r['partition']}:{r['offset']}", "duplicate" in r, _replaces=id))
         return sent
+
+    def _post_jobs(self, batch: list[str], query: str, replace: bool, has_ids: bool) -> dict[str, Any]:
+        path, body = f"{self._path}/produce{query}", f"[{','.join(batch)}]"
+        key = uuid.uuid4().hex if query or replace or not has_ids else None
+        try:
+            return self._produce(functools.partial(self._request, "POST", path, body, key))
+        except GatewayError as error:
+            if replace:
+                raise explained("The option replace", error) from None
+            if not query or error.status != 400 or "Idempotency-Key" not in str(error):
+                raise
+            if not self._has_old_gateway:
+                self._has_old_gateway = True
+                log.warning("Until the gateway is upgraded, a job with until_finished can be stored twice")
+            return self._request("POST", path, body)
 
     def _chain(self, parent: Job, name: str, data: Any, options: Mapping[str, Any]) -> None:
         self._check_follows(parent._url_of and parent._url_of(parent.queue))

@@ -3,6 +3,9 @@
 
 A job that is cancelled or exceeds its time limit is asked to stop, and its child is killed if it does not. If a child
 ends with several jobs, and none is known to be the cause, all keep their attempt and run again, one to a child.
+
+A job that passes its limit while the event loop is blocked may only have waited for another job. Once the loop runs
+again, it gets one short extension.
 """
 
 import math
@@ -19,6 +22,7 @@ from ._log import log
 from ._supervisor import GRACE_SECONDS, IDLE_SECONDS, Child, Supervisor, WorkerDied
 
 BLOCKED_SECONDS = 1.0  # a child whose event loop has not run for this long gets no jobs
+HELD_UP_SECONDS = 0.5  # after this time, the loop counts as blocked for the time limits
 
 
 class SharedChild:
@@ -27,7 +31,9 @@ class SharedChild:
         self.jobs: dict[int, tuple[Job, int]] = {}  # by serial number, with the index of the slot
         self.unsent: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self.is_retiring = self.is_killed = self.has_leftovers = False
-        self.overdue: list[Job] = []  # the jobs for which it was killed
+        self.extended: dict[Job, float] = {}  # the end of each extension, which is infinite until it begins
+        self.stopping: set[Job] = set()  # the jobs that are cancelled, or past their limit
+        self.overdue: list[Job] = []  # those of them that it had when it was killed
         self.was_responsive = False  # at that time
         child.slot[BEAT] = now_ms()
 
@@ -47,6 +53,8 @@ class SharedChild:
 
     def remove(self, job: Job) -> None:
         self.free.append(index := self.jobs.pop(job._serial)[1])
+        self.extended.pop(job, None)
+        self.stopping.discard(job)
         slot = self.slots[index]
         slot[RUNNING] = slot[LOST] = slot[STOP] = 0
 
@@ -78,19 +86,34 @@ class SharingSupervisor(Supervisor):
     def _watch(self, now: float) -> None:
         for shared in self._children:
             started = shared.started()
+            is_held_up = shared.blocked_seconds() > HELD_UP_SECONDS
             for job in started:
                 slot, job._since = shared.slots[shared.jobs[job._serial][1]], min(job._since, now)
                 if self._is_overdue(job, now):
-                    job._stop_time = min(job._stop_time, now)
-                slot[LOST], slot[STOP] = job._serial * job.lost, job._serial * (job._stop_time <= now)
-            overdue = [job for job in started if now > job._stop_time + GRACE_SECONDS]
+                    self._expire(shared, job, now, is_held_up, len(started) > 1)
+                must_stop = job.cancelled or (job._stop_time <= now and shared.extended.get(job) != math.inf)
+                slot[LOST], slot[STOP] = job._serial * job.lost, job._serial * must_stop
+            shared.stopping = {job for job in started if job._stop_time <= now}
+            is_ignored = any(now > job._stop_time + GRACE_SECONDS for job in shared.stopping)
             if shared.is_killed:
                 kill_family(shared.child.process.pid)
-            elif overdue or now > self._stop_deadline or (not started and shared.blocked_seconds() > IDLE_SECONDS):
+            elif is_ignored or now > self._stop_deadline or (not started and shared.blocked_seconds() > IDLE_SECONDS):
                 shared.is_killed = shared.is_retiring = True
-                shared.overdue, shared.was_responsive = overdue, shared.blocked_seconds() < BLOCKED_SECONDS
+                shared.overdue = list(shared.stopping)
+                shared.was_responsive = shared.blocked_seconds() < BLOCKED_SECONDS
                 shared.child.process.send_signal(signal.SIGQUIT)  # it has until the next call to log its stacks
         self._count_slots()
+
+    def _expire(self, shared: SharedChild, job: Job, now: float, is_held_up: bool, is_shared: bool) -> None:
+        """Deals with a job that is past its limit. A loop that stays blocked still has its child killed."""
+        if is_held_up and is_shared and job._stop_time == math.inf:
+            shared.extended.setdefault(job, math.inf)
+        end = shared.extended.get(job, 0)
+        if end == math.inf and not is_held_up and not job.cancelled:
+            shared.extended[job] = now + min((job._policy.timeout_ms or 0) / 1000, GRACE_SECONDS)
+            job._stop_time = math.inf
+        elif end == math.inf or now > end:
+            job._stop_time = min(job._stop_time, now)
 
     def _count_running(self) -> int:
         return sum(len(shared.jobs) for shared in self._children)

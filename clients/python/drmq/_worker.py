@@ -13,6 +13,7 @@ from typing import Any
 
 from . import _loop, _orm, _threads
 from ._errors import Error
+from ._generators import check_handler, checked
 from ._job import RELEASE, Job, Outcome, Policy, current
 from ._keeper import RUNNING, Board
 from ._leases import LeaseHolder, Source, Workers
@@ -23,7 +24,10 @@ from ._values import Duration
 STALL_SECONDS = 1800.0  # how long a handler without a time limit may hold the GIL
 
 Handler = Callable[[Job], object]
-"""A plain or an async function that runs a job. If it raises an exception, the attempt fails."""
+"""A plain or an async function that runs a job. If it raises an exception, the attempt fails.
+
+It cannot be a generator function, because its body would not run.
+"""
 
 
 class Worker(LeaseHolder):
@@ -36,6 +40,7 @@ class Worker(LeaseHolder):
         """:meta private:"""
         if not callable(handler):
             raise TypeError("The handler must be a function")
+        check_handler(handler)
         super().__init__(concurrency, lease, prefetch, stop_timeout)
         self._find_source, self._handler, self._policy = source, handler, policy
         self._is_async = any(map(inspect.iscoroutinefunction, (handler, type(handler).__call__)))
@@ -139,7 +144,8 @@ class Worker(LeaseHolder):
     def _call(self, job: Job) -> None:
         with job._span(job.queue):
             _orm.close_broken()
-            job._keep(_loop.finish_handler(self._handler(job._begin()), job))  # a lambda may call an async function
+            value = _loop.finish_handler(self._handler(job._begin()), job)  # a lambda may call an async function
+            job._keep(checked(value, self._handler))
 
     def _run_jobs(self) -> None:
         _loop.this_thread.borrowed = self._loop
@@ -166,7 +172,7 @@ class Worker(LeaseHolder):
             job._since = time.monotonic()
             with job._span(job.queue):
                 value: Any = self._handler(job._begin())
-                job._keep(await job._await(value))
+                job._keep(checked(await job._await(value), self._handler))
 
         def on_done(task: asyncio.Task[None]) -> None:
             del self._tasks[job]

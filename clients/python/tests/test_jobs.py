@@ -290,3 +290,21 @@ def test_a_distant_worker_has_several_requests_in_flight(queue: drmq.Queue, monk
     with queue.worker(lambda job: seen.append(job.data), concurrency=8, lease="1h"):
         until(lambda: len(seen) >= 600)
     assert sorted(seen) == list(range(600)) and overlapping >= {"receive", "ack"}
+
+
+@pytest.mark.parametrize("id", [None, "last"])
+def test_a_failed_bulk_send_counts_the_jobs_of_all_requests(queue: drmq.Queue, id: str | None) -> None:
+    jobs = [*range(1500), drmq.NewJob("x" * (9 << 20)), drmq.NewJob(0, id=id)]
+    for wrong in jobs, [*jobs[:1500], drmq.NewJob(0, priority=9, id=id), 0]:
+        with pytest.raises(drmq.GatewayError) as raised:
+            queue.send_many(wrong)
+        count, text = 1500 if wrong is jobs else 1000, str(raised.value)
+        assert f"{count} of the 1502 jobs were stored" in text and "Nothing was sent" not in text
+        assert raised.value.problem["count"] == count
+        assert [bool(one) for one in raised.value.problem["results"]] == [True] * count + [False] * (1502 - count)
+    assert "Invalid message 1501" in text
+    with pytest.raises(TypeError):
+        queue.send_many([*range(1500), object()])
+    with pytest.raises(ZeroDivisionError):
+        queue.send_many(1 / n for n in range(-1500, 1))
+    assert queue.send(0).id == "0:2500"

@@ -273,3 +273,54 @@ def test_a_worker_in_the_applications_own_process_warns_if_that_is_process_1(drm
     for wrapper in [], unshare:
         done = subprocess.run([*wrapper, sys.executable, "-c", program], capture_output=True, timeout=WAIT, check=True)
         assert (b"--init" in done.stderr) == bool(wrapper)
+
+
+LIMITED = """import asyncio, os, time, drmq
+from support import lines, note, until
+app = drmq.App()
+def hang():
+    note("hung", os.getpid())
+    until(lambda: drmq.current_job().cancelled)
+    note("asked", 1)
+    time.sleep(600)
+for limit in "1s", "2s":
+    app.task(name=limit, timeout=limit, attempts=1, keep_result="1h")(hang)
+@app.task(name="pid", attempts=1, keep_result="1h")
+def pid():
+    return str(os.getpid())
+@app.task(name="waits", timeout="2s", attempts=1, keep_result="1h")
+async def waits(steps):
+    note("waiting", 1)
+    for _ in range(steps):
+        await asyncio.sleep(0.1)
+@app.task(name="blocks", attempts=1, keep_result="1h")
+async def blocks():
+    while len(lines("waiting")) < 2:
+        await asyncio.sleep(0.01)
+    time.sleep(3.5)
+"""
+
+
+def send_limited(name: str, *args: object) -> drmq.SentJob:
+    return drmq.Queue("tasks").send({"task": name, "args": args}, keep_result="1h")
+
+
+def test_all_jobs_past_their_limit_fail_and_the_other_slots_stay_in_use(start: Start) -> None:
+    Path("limited.py").write_text(LIMITED)
+    hanging = [send_limited("1s"), send_limited("2s")]
+    start("-m", "drmq", "limited", "--processes=1", "--concurrency=4")
+    until(lambda: lines("asked"))
+    assert send_limited("pid").result(WAIT) in lines("hung")
+    for job in hanging:
+        with pytest.raises(drmq.JobFailed, match="ran for longer"):
+            job.result(WAIT)
+    assert len(lines("hung")) == 2
+
+
+def test_a_blocked_loop_extends_the_limits_of_other_jobs_once(start: Start) -> None:
+    Path("limited.py").write_text(LIMITED)
+    jobs = [send_limited("blocks"), send_limited("waits", 8), send_limited("waits", 10_000)]
+    start("-m", "drmq", "limited", "--processes=1", "--concurrency=4")
+    assert [jobs[0].result(WAIT), jobs[1].result(WAIT)] == [None, None]
+    with pytest.raises(drmq.JobFailed, match="ran for longer"):
+        jobs[2].result(WAIT)

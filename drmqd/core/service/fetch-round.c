@@ -139,7 +139,7 @@ bool round_plan_offer(struct round_plan *plan,
         if (!p || offset < p->first_offset || offset >= limit || plan_is_full(plan) ||
             !locate(r, item, s, p, (struct offset_range){ offset, limit }, &layout))
                 return false;
-        /* Such a run is probably cut from a cached batch. */
+        /* A run that is shorter than a batch is probably served as an excerpt of a cached one. */
         if (item->fetch->accepts_excerpts && layout.batch_bytes >= EXCERPTS_BATCH_BYTES_MIN &&
             limit - offset < layout.batch_bytes / layout.message_bytes)
                 return false;
@@ -169,7 +169,7 @@ bool round_plan_offer(struct round_plan *plan,
         return true;
 }
 
-/* Offers what follows the item's read, or what it has yet to read. Returns the number of items that this covers. */
+/* Proposes the item's unread messages for the round's plan. Returns the number of items that this covers. */
 static size_t
 offer_item(struct round_plan *plan, const struct fetch *f, const struct fetch_item *item) {
         struct log_position position = { .offset = item->offset + item->n_dead };
@@ -200,7 +200,8 @@ offer_item(struct round_plan *plan, const struct fetch *f, const struct fetch_it
         return n;
 }
 
-/* Offers @n_items from the current one on, and divides the bytes. Returns false if there is nothing to read. */
+/* Proposes @n_items from the current one on for the plan, and divides the round's bytes among the partitions. Returns
+ * false if there is nothing to read. */
 static bool plan_finish(struct round_plan *plan, const struct fetch *f, size_t n_items) {
         struct round *r = plan->round;
         size_t left;

@@ -49,7 +49,7 @@
 /* So many runs of a partition are sent to a member at a time, where it asks for few partitions. */
 #define MEMBER_RUNS_MAX 16u
 #define MEMBER_ITEMS_MAX 64u
-/* Priorities and a limit per key cut leases into short runs. This many can be sent at once. */
+/* With priorities or a limit per key, leased offsets form short runs. A response holds at most this many. */
 #define MEMBER_SHORT_RUNS_MAX 512u
 /* Unsent bytes of other responses that a member's fetch need not wait for. */
 #define MEMBER_AHEAD_BYTES 4096u

@@ -116,7 +116,7 @@ static void sum_unrun(struct queue_wait *w) {
 
                 for (unsigned i = 0; i < _UNRUN_MAX; i++)
                         w->n_unrun[i] += p->n_unrun[i];
-                /* A replaced job lives on as its successor. It is cancelled, and may be deleted before the next poll. */
+                /* A replaced job is cancelled, but its successor is awaited. It may be deleted before the next poll. */
                 w->n_unrun[UNRUN_CANCELLED] -= n_cancelled;
                 w->n_unrun[UNRUN_LOST] -= MIN(p->n_idle_lost, p->n_successors - n_cancelled);
                 for (const uint64_t *s = p->successors; s && s < p->successors + p->n_successors;

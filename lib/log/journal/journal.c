@@ -24,8 +24,8 @@
 #define CHUNK_PART 128u
 #define CHUNK_BYTES_MAX (UINT64_C(64) << 10)
 #define WRITE_BACK_CHUNKS 2u
-/* A member earns credit for the bytes that it writes through the journal, and pays for each sync of its
- * segment. The limit lets it stream on through a large group and the SMALL_STREAK that follows. */
+/* A member's credit is a counter that grows with the bytes that it writes through the journal, and falls
+ * with each sync of its segment. Its limit covers a large group and the SMALL_STREAK that follows. */
 #define CREDIT_CHUNKS_PER_SYNC 4u
 #define CREDIT_CHUNKS_STREAMING 8u
 #define CREDIT_CHUNKS_MAX 128u

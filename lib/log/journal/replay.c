@@ -116,13 +116,18 @@ static int make_patches(struct io *io,
         return 0;
 }
 
+/* After a failed sync, the page cache can show bytes that the disk does not have. */
+static unsigned from_disk(unsigned flags) {
+        return BUG(JOURNAL_TRUST_CACHE) ? flags : flags | IO_OPEN_DIRECT;
+}
+
 static int read_patches(struct io *io,
                         const char *dir,
                         uint16_t mark,
                         unsigned flags,
                         struct journal_patches *patches) {
         _cleanup_(journal_ring_done) struct journal_ring ring = {};
-        const int r = journal_ring_read(io, dir, mark, flags, &ring);
+        const int r = journal_ring_read(io, dir, mark, from_disk(flags), &ring);
 
         patches->damage = ring.damage;
         patches->checksum = ring.checksum;
@@ -157,12 +162,10 @@ static int write_patch(struct io *io, struct journal_patch *patch) {
 }
 
 int journal_replay(struct io *io, const char *dir, uint16_t mark, const char **ret_damage) {
-        /* After a failed sync, the page cache can show bytes that the disk does not have. */
-        const unsigned direct = BUG(JOURNAL_TRUST_CACHE) ? 0 : IO_OPEN_DIRECT;
         _cleanup_(journal_patches_done) struct journal_patches patches = {};
         int r;
 
-        r = read_patches(io, dir, mark, IO_OPEN_READ | IO_OPEN_WRITE | direct, &patches);
+        r = read_patches(io, dir, mark, from_disk(IO_OPEN_READ | IO_OPEN_WRITE), &patches);
         *ret_damage = patches.damage;
         for (size_t i = 0; r >= 0 && i < patches.n; i++)
                 if (patches.items[i].data)

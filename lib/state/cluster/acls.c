@@ -173,7 +173,7 @@ static const char *
 spell(char dest[static PRINCIPAL_BYTES], const char *type, const char *name, size_t n) {
         char *p = mempcpy(dest, type, strlen(type));
 
-        /* A name that is cut here is still too long to match an ACL. */
+        /* A name that is truncated here is still too long to match an ACL. */
         *(char *) mempcpy(p, name, MIN(n, (size_t) ACL_TEXT_MAX)) = '\0';
         return dest;
 }

@@ -13,6 +13,7 @@ PAIRS_MIN = 5
 # pairs often agree by chance, so a claim for DRMQ needs all of them.
 CLEAR_FACTOR = 1.1
 OWN_SHARE, PEER_SHARE = 1, 0.8
+TIME_UNITS = "µs", "ms", "s"
 
 
 class PublishError(Exception):
@@ -41,10 +42,20 @@ class Row:
     version: str = ""  # of DRMQ; empty if the row has not been measured
     cpu_unit: str = ""  # of the figure ID-cpu, which a table of workloads shows in the same line
     cpu: "Row | None" = None
+    ratio: str = ""  # the words after the ratio, if the figure is neither a rate nor a duration
 
     @property
     def other(self) -> str | None:
         return next((side for side in self.turns if side != "DRMQ"), None)
+
+    @property
+    def is_steady(self) -> bool:
+        """The benchmarks add "not steady" to the peer's name if either side has not finished warming up."""
+        return "not steady" not in (self.other or "")
+
+    @property
+    def ratio_words(self) -> str:
+        return self.ratio or ("as fast" if self.unit.endswith("/s") else "as long" if self.unit in TIME_UNITS else "")
 
     def value(self, side: str) -> float:
         return median(self.turns[side])
@@ -59,18 +70,23 @@ class Row:
         """DRMQ's figure divided by the other side's, for each pair of turns."""
         return [own / other for own, other in zip(*self.turns.values(), strict=True)]
 
-    def winner(self) -> tuple[str | None, list[float]]:
-        """Returns the side that is clearly better, and its advantage in each pair. Without one, it is DRMQ's."""
-        own = [ratio if self.better == "higher" else 1 / ratio for ratio in self.ratios()]
+    def advantages(self) -> list[float]:
+        """The factor by which DRMQ is better in each pair of turns. It is below 1 if DRMQ is worse."""
+        return [ratio if self.better == "higher" else 1 / ratio for ratio in self.ratios()]
+
+    def winner(self) -> str | None:
+        """Returns the side that is clearly better, if there is one."""
+        own = self.advantages()
         for side, factors, share in ("DRMQ", own, OWN_SHARE), (self.other, [1 / f for f in own], PEER_SHARE):
             if median(factors) >= CLEAR_FACTOR and sum(f > 1 for f in factors) >= share * len(factors):
-                return side, factors
-        return None, own
+                return side
+        return None
 
 
 def check_plan(plan: Json) -> None:
     """Finds mistakes in the TOML files before an hour of measuring does."""
-    required, optional = {"id", "table", "title", "unit"}, {"better", "settings", "only_drmq_syncs", "cpu_unit"}
+    required = {"id", "table", "title", "unit"}
+    optional = {"better", "settings", "only_drmq_syncs", "cpu_unit", "ratio"}
     kinds = {table["name"]: table["kind"] for table in plan["table"]}
     for row in plan["row"]:
         name = f'The row "{row.get("id")}"'
@@ -83,7 +99,7 @@ def check_plan(plan: Json) -> None:
         if kinds[row["table"]] == "workloads" and row.get("better") not in ("higher", "lower"):
             raise PublishError(f"{name} must say which direction is better.")
     row_kinds = {row["id"]: kinds[row["table"]] for row in plan["row"]}
-    for line in plan["headline"]:
+    for line in (line for line in plan["headline"] if not line.get("worst")):
         if row_kinds.get(line["id"]) not in ("peers", "workloads", "baseline"):
             raise PublishError(f'The headline "{line["id"]}" is not a row with a peer.')
         if row_kinds[line["id"]] == "baseline" and line.get("better") not in ("higher", "lower"):
@@ -129,5 +145,27 @@ def read_rows(plan: Json, results: Json) -> list[Row]:
             raise PublishError(f'The sides of the row "{row.id}" have different numbers of turns.')
         if row.has_peer and (len(sides) != 2 or min(counts) < PAIRS_MIN):
             raise PublishError(f'The row "{row.id}" needs {PAIRS_MIN} pairs of turns with one peer.')
+        if row.other and kinds[row.table] != "columns" and not row.ratio_words:
+            raise PublishError(f'The row "{row.id}" is neither a rate nor a duration, so it needs words for its '
+                               'ratio, such as: ratio = "as many bytes"')
         rows.append(row)
     return rows
+
+
+def headline_rows(plan: Json, rows: list[Row]) -> list[Row]:
+    """The rows of the README, all of which must be steady."""
+    by_id = {row.id: row for row in rows}
+    chosen = []
+    for line in plan["headline"]:
+        if line.get("worst"):
+            if not (tuned := [row for row in rows if row.has_peer and row.is_steady]):
+                raise PublishError("No comparison with a tuned peer is steady, so the README cannot show the worst.")
+            row = min(tuned, key=lambda row: median(row.advantages()))
+            title = f'{line["title"]}: {row.title}' + "; only DRMQ syncs" * row.only_drmq_syncs
+        else:
+            row, title = by_id[line["id"]], line["title"]
+        if not row.is_steady:
+            raise PublishError(f'The headline "{row.id}" was measured against "{row.other}". '
+                               "Measure it again, or choose another row in tests/bench/figures.")
+        chosen.append(replace(row, title=title, better=row.better or line["better"]))
+    return chosen

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from statistics import median
 
-from .rows import Json, Row, number, own_versions
+from .rows import Json, Row, headline_rows, number, own_versions
 
 
 def markdown(heading: Iterable[str], lines: Iterable[Iterable[str]]) -> str:
@@ -14,8 +14,10 @@ def markdown(heading: Iterable[str], lines: Iterable[Iterable[str]]) -> str:
     return "\n".join("| " + " | ".join(cells) + " |" for cells in [heading, ["---"] * len(heading), *lines])
 
 
-def spread(factors: list[float]) -> str:
-    return f" ({number(min(factors), 2)}–{number(max(factors), 2)})" if len(factors) > 1 else ""
+def ratio(factors: list[float], words: str) -> str:
+    """The median and the range, as in "0.98× as fast (0.81–1.6)"."""
+    spread = f" ({number(min(factors), 2)}–{number(max(factors), 2)})" if len(factors) > 1 else ""
+    return f"{number(median(factors), 2)}× {words}{spread}"
 
 
 def compared(row: Row) -> list[str]:
@@ -23,15 +25,17 @@ def compared(row: Row) -> list[str]:
 
 
 def verdict(row: Row) -> str:
+    """Describes DRMQ in relation to the peer. Only a clear win is called faster."""
     if not row.other:
         return ""
-    winner, factors = row.winner()
-    text = f"{winner.split(' (')[0]}, {number(median(factors), 2)}×" if winner else "neither"
-    return text + spread(factors)
+    winner = row.winner()
+    if winner == "DRMQ" and not row.ratio:
+        return ratio(row.advantages(), "faster")
+    return ratio(row.ratios(), row.ratio_words) + ("" if winner else ", no clear winner")
 
 
 def headlines(table: Json, rows: list[Row]) -> str:
-    return markdown([table["heading"], "DRMQ", "Peer", "Better"],
+    return markdown([table["heading"], "DRMQ", "Peer", "DRMQ's result"],
                     ([row.title, *compared(row), verdict(row)] for row in rows))
 
 
@@ -40,7 +44,7 @@ def peers(table: Json, rows: list[Row]) -> str:
     notes = list(dict.fromkeys(" ".join(row.settings.split()) for row in rows))
     lines = ([row.title, *compared(row), verdict(row), str(notes.index(" ".join(row.settings.split())) + 1)]
              for row in rows)
-    return (markdown([table["heading"], "DRMQ", "Peer", "Better", "Note"], lines) + "\n\n"
+    return (markdown([table["heading"], "DRMQ", "Peer", "DRMQ's result", "Note"], lines) + "\n\n"
             + "\n".join(f"{i}. {note}" for i, note in enumerate(notes, 1)))
 
 
@@ -49,15 +53,15 @@ def workloads(table: Json, rows: list[Row]) -> str:
     def cpu(row: Row) -> list[str]:
         return [row.cpu.amount(side) for side in row.turns] if row.cpu and row.turns else ["", ""]
 
-    return markdown([table["heading"], "DRMQ", "Peer", "Better", "DRMQ's CPU", "Peer's CPU"],
+    return markdown([table["heading"], "DRMQ", "Peer", "DRMQ's result", "DRMQ's CPU", "Peer's CPU"],
                     ([row.title, *compared(row), verdict(row), *cpu(row)] for row in rows))
 
 
 def baseline(table: Json, rows: list[Row]) -> str:
     """The figure, and its ratio to another one if the row has two sides."""
     return markdown([table["heading"], "Figure", "Compared with", "Ratio"],
-                    ([row.title, *compared(row),
-                      number(median(row.ratios()), 2) + spread(row.ratios()) if row.other else ""] for row in rows))
+                    ([row.title, *compared(row), ratio(row.ratios(), row.ratio_words) if row.other else ""]
+                     for row in rows))
 
 
 def columns(table: Json, rows: list[Row]) -> str:
@@ -103,11 +107,8 @@ def with_versions(kind: Callable[[Json, list[Row]], str], table: Json, rows: lis
 def regions(plan: Json, results: Json, rows: list[Row]) -> dict[str, str]:
     """Returns the text of each generated region of the pages, by its name."""
     kinds = {kind.__name__: kind for kind in (peers, workloads, baseline, columns)}
-    by_id = {row.id: row for row in rows}
-    headline_rows = [replace(by_id[line["id"]], title=line["title"], better=by_id[line["id"]].better or line["better"])
-                     for line in plan["headline"]]
     return {"conditions": conditions(results),
-            "headlines": with_versions(headlines, {"heading": ""}, headline_rows),
+            "headlines": with_versions(headlines, {"heading": ""}, headline_rows(plan, rows)),
             **{table["name"]: with_versions(kinds[table["kind"]], table,
                                             [row for row in rows if row.table == table["name"]])
                for table in plan["table"]}}

@@ -115,7 +115,7 @@ async def with_async_httpx(url):
     (await once("async httpx", lambda: httpx.AsyncClient(timeout=None, trust_env=False)).get(url)).raise_for_status()
 
 
-GUIDE = (Path(__file__).parents[3] / "docs/tasks.md").read_text()
+GUIDE = (Path(__file__).parents[3] / "docs/jobs/asyncio.md").read_text()
 exec(next(text for text in re.findall("(?s)```python\n(.*?)```", GUIDE) if "except*" in text).replace("50s", "500ms"), {
     "__name__": "guide", "app": app, "asyncio": asyncio, "drmq": drmq, "count_visits": asyncio.Future,
     "count_orders": lambda: with_async_psycopg("SELECT pg_sleep(3600)"),

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the examples of tasks.md and celery-and-bullmq.md that involve other products."""
+"""Runs the examples of the guides that involve other products."""
 import contextlib
 import datetime
 import gzip
@@ -17,7 +17,8 @@ from celery.contrib.testing.worker import start_worker
 
 from waiting import until
 
-TASKS, MOVING = (Path(name).read_text() for name in ("tasks.md", "celery-and-bullmq.md"))
+TASKS, FAILURES, DEPLOYING, DJANGO, MOVING = (
+    Path(f"{name}.md").read_text() for name in ("first-steps", "failures", "deploying", "django", "celery-and-bullmq"))
 ERRORS = {
     "python": """
 @app.task(name="fail", attempts=1)
@@ -62,7 +63,7 @@ def test_sentry_gets_each_error_once_although_its_process_ends(drmq_node, serve,
         return 200, b"{}"
 
     events = []
-    Path(file).write_text(block(TASKS, language) + block(TASKS, language, "sentry") + ERRORS[language])
+    Path(file).write_text(block(TASKS, language) + block(FAILURES, language, "sentry") + ERRORS[language])
     jobs = [drmq.Queue("shop").send({"task": "fail", "args": [n]}, id=f"n{n}") for n in range(4)]
     with running(*command, "--processes=1", "--max-jobs=4", SENTRY_DSN=f"http://key@{serve(sentry)}/1"):
         until(lambda: all(job.status().state in ("dead", "delayed") for job in jobs) and len(events) >= 2)
@@ -70,23 +71,27 @@ def test_sentry_gets_each_error_once_although_its_process_ends(drmq_node, serve,
     assert found == [("first", {"task": "fail", "job": "n2"}), ("second", {"task": "fail", "job": "n3"})]
 
 
-def test_the_history_shows_a_failed_task(shop):
+def test_the_history_shows_a_failed_task(drmq_node):
     def output():
-        return subprocess.check_output(["sh", "-ec", block(TASKS, "sh", "jobs history")], text=True).splitlines()
+        return subprocess.check_output(["sh", "-ec", commands], text=True).splitlines()
 
-    drmq.Queue("mail").send({"task": "shop.welcome", "args": []})
-    with shop["app"].worker():
+    names = {"__name__": "tasks"}
+    exec(block(DEPLOYING, "python"), names)
+    commands = re.search("(?m)^drmqctl tasks.*\n", DEPLOYING)[0] + block(DEPLOYING, "sh", "jobs history")
+    drmq.Queue("shop-mail").send({"task": "tasks.welcome", "args": []})
+    with names["app"].worker():
         until(lambda: any("TypeError" in line for line in output()))
-    assert any("shop.welcome" in line and line[0] != "{" for line in output())
+    assert any("tasks.welcome" in line and line[0] != "{" for line in output())
 
 
 def test_a_django_task_can_be_scheduled(drmq_node):
     subprocess.run([sys.executable, "-c", f"""
 import django.conf
-django.conf.settings.configure({block(TASKS, "python", "BACKEND")})
+{block(DJANGO, "python", "BACKEND")}
+django.conf.settings.configure(TASKS=TASKS)
 import drmq.django
 cleanup = drmq.django.app().task(name="cleanup", queue="default")(lambda: None)
-{re.search("`(cleanup.schedule.*?)`", TASKS)[1]}"""], check=True)
+{re.search("`(cleanup.schedule.*?)`", DJANGO)[1]}"""], check=True)
     assert b"0 3 * * *" in subprocess.check_output(["drmqctl", "schedules", "list"])
 
 
@@ -105,7 +110,7 @@ def test_each_call_of_the_table_works(shop):
                 assert not re.match("(Type|Attribute|Value)Error", job.status().error or "")
             else:
                 job.result(60)
-        assert until(lambda: reports) == [["Welcome, 1", "Welcome, 2"]]
+        assert until(lambda: reports) == [["Welcomed 1", "Welcomed 2"]]
 
 
 def test_celery_forwards_a_job_once(shop):
@@ -114,7 +119,7 @@ def test_celery_forwards_a_job_once(shop):
     exec(block(MOVING, "python"), shop)
     with start_worker(old, perform_ping_check=False, shutdown_timeout=60), shop["app"].worker():
         until([old.send_task("shop.welcome", [42], task_id=id) for id in ("same", "same", "last")][-1].ready)
-        assert shop["welcome"].job("same").result(60) == "Welcome, 42"
+        assert shop["welcome"].job("same").result(60) == "Welcomed 42"
         assert shop["welcome"].job("last").info().job == "0:1"
 
 
@@ -132,4 +137,4 @@ process.exit(0);
     with running("redis-server", "--port", "0", "--unixsocket", tmp_path / "s", "--dir", tmp_path):
         until((tmp_path / "s").exists)
         subprocess.run(["node", "bull.mjs", tmp_path / "s"], check=True, timeout=60)
-    assert subprocess.check_output(["drmq-recv", "mail", "-e"]) == b'{"task":"welcome","args":[42]}\n'
+    assert subprocess.check_output(["drmq-recv", "shop", "-e"]) == b'{"task":"welcome","args":[42]}\n'

@@ -16,7 +16,7 @@ from test_workers import HERE, TASKS, WAIT, case, lines
 from waiting import until
 
 PROGRAMS = ["python", "node"]
-LIVE, READY = re.findall(r"Probe: .*path: (/\w+)", (HERE / "tasks.md").read_text())
+LIVE, READY = re.findall(r"Probe: .*path: (/\w+)", (HERE / "deploying.md").read_text())
 
 
 def start_node(w):

@@ -81,6 +81,7 @@ instance_units() {
                 [ -f "$dir/root/usr/local/lib/$file" ]
         done
         grep -qx 'ExecStart=/usr/local/bin/drmqd --node=%i' "$dir/root/usr/local/lib/systemd/system/drmqd@.service"
+        [ -f "$dir/root/usr/local/share/doc/drmq/examples/10-no-sandbox.conf" ]
         [ ! -e "$dir/root/etc" ]
 
         install_units

@@ -355,3 +355,39 @@ start_wait() {
         [ "$(hint 2)" = "$HOSTNAME journalctl DRMQ_TOPIC=$topic DRMQ_POSITION=0:2" ]
         [ "$(hint 3)" = 'null null' ]
 }
+
+# between_requests PREPARE HOOK STATUS ARGUMENT...: for each request of a wait, prepares a new topic and runs the shell
+# command HOOK before that request.
+between_requests() {
+        local n topic
+
+        for ((n = 1; ; n++)); do
+                export topic=t$BATS_TEST_NUMBER-$n
+                "$1"
+                run_timeout "$BATS_TEST_DIRNAME/../../lib/between-requests.py" "${DRMQ_BROKERS#unix:}" "$n" "$2" \
+                        drmqctl jobs wait "$topic" --timeout 1ms "${@:4}"
+                [ "$status" != 99 ] || break
+                expect "$3"
+        done
+        ((n > 10))
+}
+
+@test "a job that is retried between two requests of a wait is unfinished, although another group has a result" {
+        fail_in_other() {
+                drmq-send "$topic" --keep-result 1h true 'exit $code'
+                code=0 work
+                code=100 timeout 60 drmq-recv "$topic" -g other -e --exec sh
+                waits 1 --group other
+        }
+        between_requests fail_in_other 'drmqctl dlq retry other "$topic"' 4 1 --group other
+}
+
+@test "a job without an id has succeeded, although another one dies between two requests of the wait" {
+        succeed_unrecorded() {
+                drmq-send "$topic" piped
+                drmq-recv "$topic" -g g -e
+                drmq-send "$topic" other
+        }
+        between_requests succeed_unrecorded \
+                'drmq-recv "$topic" -g g -e --exec "exit 100"; ! drmqctl jobs wait "$topic"' 0 0
+}

@@ -124,3 +124,13 @@ fill_target() {
         expect 0
         [ "$(grep -c 'asks for a result, but none is stored with --to' <<<"$stderr")" = 1 ]
 }
+
+@test "a worker whose result has no room names log.max_bytes" {
+        drmqctl config unset log.max_bytes
+        drmq-send jobs --keep-result 1h a
+        drmqctl config set log.max_bytes 4M
+        wait_until is_full
+        run_timeout drmq-recv jobs -g g --timeout 1s -e --exec 'seq 5000'
+        expect 7
+        says 'Waiting for room for the result .* has reached log.max_bytes'
+}

@@ -9,6 +9,7 @@
 #include "log/file-check.h"
 #include "log/install.h"
 #include "log/journal/journal.h"
+#include "log/journal/replay.h"
 #include "offline/draft.h"
 #include "offline/offline.h"
 #include "offline/overlay.h"
@@ -547,6 +548,31 @@ TEST(offline_tools_agree_with_recovery) {
 
 TEST(a_failed_sync_of_a_segment_loses_nothing) {
         check(seal_fails, "journal-trust-cache");
+}
+
+static uint32_t checksum_for_tools(struct node *n) {
+        _cleanup_(journal_patches_done) struct journal_patches patches = {};
+
+        ASSERT_OK(journal_read(n->io, "data", /* mark= */ 0, &patches));
+        return patches.checksum;
+}
+
+/* A record that only the page cache has would overwrite what a later start of the node has written. */
+static bool tool_reads_after_failed_sync(struct node *n) {
+        uint32_t before_power_cut;
+
+        write_rounds(n, N_LOGS, 9);
+        sim_disk_fail(n->disk, SIM_DISK_SYNC, "/journal", 1, EIO);
+        write_rounds(n, N_LOGS, 3);
+        ASSERT_EQ(sim_disk_fail_clear(n->disk), 0);
+        crash(n, sim_disk_kill);
+        before_power_cut = checksum_for_tools(n);
+        crash(n, sim_disk_power_cut);
+        return checksum_for_tools(n) == before_power_cut;
+}
+
+TEST(offline_tools_read_the_ring_from_the_disk) {
+        check(tool_reads_after_failed_sync, "journal-trust-cache");
 }
 
 TEST(space_is_reserved_before_the_acknowledgement) {

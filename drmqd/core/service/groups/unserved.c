@@ -165,7 +165,7 @@ static bool walk_partitions(struct unserved *x, int64_t *budget) {
         return true;
 }
 
-/* Forgets the suspects that the sweep has not found, or all of them if it was abandoned. */
+/* Removes the entries that this pass over the partitions has not found again, or all of them if it was abandoned. */
 static void sweep_end(struct unserved *x, bool is_complete) {
         MAP_FOREACH(&x->suspects, n)
                 if (!is_complete || CONTAINER_OF(n, struct suspect, by_key)->sweep != x->sweep) {

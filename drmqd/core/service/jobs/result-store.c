@@ -100,6 +100,14 @@ static void finish(struct waiter *w, int error) {
         if (error >= 0)
                 request_answer(
                         x->request, &answer, x->outcomes, x->n * sizeof(x->outcomes[0]), NULL, 0);
+        else if (error == -ENOSPC && retention_is_full(x->shard->retention))
+                request_fail_of(
+                        x->request,
+                        x->shard->number,
+                        broker_outcome(x->shard, error),
+                        "Cannot store the result: shard %" PRIu64
+                        " has reached log.max_bytes; purge a topic, shorten its retention or raise the limit",
+                        x->shard->number);
         else
                 request_fail_of(x->request,
                                 x->shard->number,

@@ -171,7 +171,7 @@ static void search_stream(struct query *x, const struct run_stream *t, struct hi
                                         : UINT64_MAX;
         const bool is_forward = q->n_after > 0;
 
-        /* An id that names a job as it stands does not also mean the jobs of tasks. */
+        /* If a job has exactly this id, the id is not also tried with a task's name before it. */
         prefix_id(x, q->has_job ? (struct run_text){} : hit.key.task);
         note_loss(x, t->lost_stamp, stamp_after(x, hit.partition));
         for (const struct list *i = &t->chunks;

@@ -18,7 +18,7 @@
 #include "drmqd/core/service/topic-size.h"
 #include "state/groups/leases/stalls.h"
 
-/* A turn needs about an eighth of the memory of a step. */
+/* A struct step_turn needs about an eighth of the memory of a step. */
 #define TURNS_PER_STEP 8u
 /* Parts whose batch has not come, and queues that have not tried again, are forgotten after this time. */
 #define FORGET_USEC USEC_PER_MINUTE
@@ -125,7 +125,7 @@ size_t backlog_list_waiters(const struct attempt *x, uint32_t ret[static STEP_WA
         return n;
 }
 
-/* If the list is cut off, a cycle cannot be ruled out. */
+/* If the list is truncated, a cycle cannot be ruled out. */
 static bool is_cyclic(const struct attempt *x) {
         uint32_t waiters[STEP_WAITERS_MAX];
         const size_t n = backlog_list_waiters(x, waiters);
@@ -312,7 +312,7 @@ static bool needs_stall(const struct step_runner *y,
                        is_stalled;
 }
 
-/* Logs the changes in one direction. */
+/* Logs the group's stalls that must begin if @begins is true, and otherwise those that must end. */
 static void review_group(struct step_runner *y,
                          const struct step_backlog *k,
                          const struct group *g,

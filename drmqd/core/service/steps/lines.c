@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * An attempt reads, parses and sends its whole step. Large steps that have failed for the same lasting cause, such as a
- * full queue, therefore wait in a *line*. Only the first has a timer, and if it fails in the same way, it goes to the end.
- * Any other outcome starts the next two, so the line dissolves quickly once the cause is gone.
+ * full queue, are therefore retried one at a time, from a FIFO list that is called a line. Only the first step has a
+ * timer. If it fails in the same way, it moves to the end. Any other outcome starts the next two, so the list empties
+ * quickly once the cause is gone.
  */
 #include "base/alloc.h"
 #include "drmqd/core/service/steps/internal.h"

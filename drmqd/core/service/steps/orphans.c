@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The steps of deleted queues (I9 of runner.h). The deletion renames their topic, so they keep their postmarks, and a
- * new queue of that name starts without them. The leader of the topic's first partition deletes it when all its
- * partitions are drained. It asks each of them twice: first to look, and then to confirm that through its log.
+ * The steps of deleted queues (I9 of runner.h). The deletion renames their topic, so they keep the records that
+ * prevent duplicates ("postmarks" in state/groups/jobs/steps.h), and a new queue of that name starts without steps.
+ * The leader of the topic's first partition deletes the topic when all its partitions are drained.
+ * It asks each of them twice: first to check, and then to confirm the result through its log.
  */
 #include <stdio.h>
 

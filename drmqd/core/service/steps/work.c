@@ -106,7 +106,8 @@ static bool may_call(const struct attempt *x) {
                (x->n_pending < ATTEMPT_CALLS_MAX && x->runner->n_calls < CALLS_IN_FLIGHT_MAX);
 }
 
-/* Sends the jobs without an id from the first unsent one up to @end. How a step is cut never changes between attempts. */
+/* Sends the jobs without an id from the first unsent one up to @end. Every attempt divides a step into the same
+ * requests. */
 static void send_plain(struct attempt *x, struct step_jobs j, size_t end) {
         const bool is_whole = x->unit->first_unsent == 0 && end == json_array_size(j.jobs);
         const size_t number = (size_t) (x->unit - x->units) +

@@ -23,6 +23,9 @@ static struct group_pool *limiting_pool(const struct group *g, enum pool_kind ki
 
 /* ---- The token bucket ---- */
 
+/* A pool's credit is the fill level of its bucket. It is counted in fractions of a token, so that each millisecond adds
+ * a whole number. Leasing a message takes one token. */
+
 static uint64_t token_cost(const struct group_rules *r) {
         return (uint64_t) r->period_ms * r->total_weight;
 }
@@ -36,7 +39,7 @@ static uint64_t capacity(const struct group_rules *r) {
         return token_cost(r) + GROUP_BURST_MS * gain_per_ms(r);
 }
 
-/* I4. A slot holds this much credit, and gains r->rate in a millisecond. */
+/* Returns the capacity of one slot's part of the bucket (I4). That part fills by r->rate in each millisecond. */
 static uint64_t slot_capacity(const struct group_rules *r) {
         return r->period_ms + GROUP_BURST_MS * r->rate;
 }
@@ -71,7 +74,7 @@ static struct bucket bucket_of(const struct group_pool *p) {
                                 n * slot_capacity(r) };
 }
 
-/* Returns the credit after @n more units of @size each. */
+/* Returns the fill level after adding @n times @size, up to the bucket's capacity. */
 static uint64_t credit_plus(const struct group_pool *p, uint64_t n, uint64_t size) {
         const uint64_t room = bucket_of(p).capacity - p->credit;
 
@@ -90,7 +93,7 @@ static void pool_refill(struct group_pool *p, int64_t time_ms) {
         p->refilled_ms = time_ms;
 }
 
-/* Converts the credit to another rate, so that changing the rate neither grants nor takes a token. */
+/* Converts the fill level to another rate, so that changing the rate neither grants nor takes a token. */
 static uint64_t credit_under(const struct group_pool *p, const struct group_rules *to) {
         const uint64_t cost = token_cost(&p->rules), new_cost = token_cost(to);
 
@@ -668,7 +671,7 @@ void group_write_slots(struct byte_writer *w,
         byte_writer_uleb(w, wait_ms);
 }
 
-/* Notes when slots that the pool gives up with @credit each are full again. */
+/* Records the time at which the slots that the pool releases will be full again. @credit is the fill level of each. */
 static void rate_give_up(struct group_pool *p, uint64_t credit) {
         const uint64_t room = slot_capacity(&p->rules) - MIN(credit, slot_capacity(&p->rules));
 
@@ -677,7 +680,7 @@ static void rate_give_up(struct group_pool *p, uint64_t credit) {
                                  (int64_t) ((room + p->rules.rate - 1) / p->rules.rate));
 }
 
-/* Adjusts the credit to @n slots (I5 of group-slots.h). A pool that had none so far gives up its whole bucket. */
+/* Adjusts the fill level to @n slots (I5 of group-slots.h). A pool that had no slots so far empties its bucket first. */
 static void rate_resize(struct group_pool *p, uint32_t n, uint64_t wait_ms, int64_t time_ms) {
         const struct pool_slots *x = p->slots + SLOT_RATE;
         const uint64_t full = slot_capacity(&p->rules);

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+// Recognizes handlers that return before their work is done, so that their jobs do not count as successes.
+//
+// A generator function does not run its body when it is called. A handler in the style of Bull, (job, done) => {},
+// reports its end through a callback, which this library does not pass. The number of parameters does not identify such
+// a handler, because a parameter may be unused or optional, so its source is examined. In doubt, a handler only gets
+// a warning. That includes every callback with an unusual name, because a minifier reuses names in inner functions.
+import { PermanentFailure } from "./errors.js";
+import { warnOnce } from "./values.js";
+
+type AnyHandler = (...args: never[]) => unknown;
+/** It applies if the handler gets at most `count` arguments. Unless it is certain, a returned promise disproves it. */
+type Flaw = { text: string; count: number; isCertain: boolean; onlyWarns?: boolean };
+
+const GENERATOR = "The handler is a generator function, whose body would never run. Use a plain or an async function";
+const COMMENTS_AND_STRINGS = /\/\/.*|\/\*[^]*?\*\/|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|`(?:\\.|[^`\\])*`/g;
+
+const kindOf = (handler: AnyHandler) => Object.prototype.toString.call(handler);
+
+/** Returns the index of the first of the characters `ends` that is outside of any brackets opened after `start`. */
+function endOf(source: string, start: number, ends: string): number {
+  let i = start;
+  for (let depth = 0; i < source.length && (depth > 0 || !ends.includes(source[i])); i++) depth += Number("([{".includes(source[i])) - Number(")]}".includes(source[i]));
+  return i;
+}
+
+/** Removes the expressions that an async function waits for. */
+function withoutAwaited(body: string): string {
+  for (let at; (at = body.search(/\b(await|return)\b/)) >= 0; ) body = body.slice(0, at) + body.slice(endOf(body, at, ";)]}"));
+  return body;
+}
+
+function callbackFlaw(handler: AnyHandler): Flaw | undefined {
+  if (handler.length === 0) return undefined;
+  const source = Function.prototype.toString.call(handler).replace(COMMENTS_AND_STRINGS, "0");
+  const open = /^[\w$\s#]*\(/.exec(source)?.[0].length;
+  const close = open ? endOf(source, open, ")") : source.indexOf("=>") - 1;
+  const last = /(?:^|[,\s])([\w$]+)[\s,]*$/.exec(source.slice(open ?? 0, open ? close : close + 1))?.[1];
+  if (!last || /=/.test(source.slice(open ?? 0, close))) return undefined;
+  const [name, isAsync] = [`(?<![\\w$.])${last.replaceAll("$", "\\$")}`, kindOf(handler) === "[object AsyncFunction]"];
+  const whole = source.slice(close + 1).replace(/^\s*(=>)?\s*/, "");
+  const has = (pattern: string, text = whole) => new RegExp(pattern).test(text);
+  const isOptional = has(`${name}\\s*([?=]|!=|&&|\\|\\||\\)\\s*(=>|\\{))|(typeof\\s+|!|\\bif\\s*\\(\\s*)${name}(?![\\w$])`);
+  const isBlock = whole.startsWith("{");
+  const body = isAsync ? withoutAwaited(isBlock ? whole : "") : whole;
+  const isCalledLater = has(`(=>|\\bfunction\\b)[^]*${name}\\s*\\(`, body);
+  const hasUsualName = ["done", "cb", "callback"].includes(last);
+  const isPassedOn = !isAsync && hasUsualName && has(`[(,]\\s*${name}\\s*\\)`);
+  if (isOptional || !(isCalledLater || isPassedOn)) return undefined;
+  const expects = `the callback "${last}", but gets none. Return a promise that settles when the work is done, for example with util.promisify`;
+  const hasOtherUse = has(`(?<!\\.(then|catch|finally)\\(\\s*)${name}(?![\\w$]|\\s*\\()`);
+  if (!hasUsualName || hasOtherUse) return { text: `The handler seems to expect ${expects}`, count: handler.length - 1, isCertain: false, onlyWarns: true };
+  return { text: `The handler expects ${expects}`, count: handler.length - 1, isCertain: isAsync || (isBlock && !has(`\\breturn\\b(?!\\s*(${name}\\s*\\(|[;}]))`)) };
+}
+
+function flawOf(handler: AnyHandler): Flaw | undefined {
+  return kindOf(handler).endsWith("GeneratorFunction]") ? { text: GENERATOR, count: Infinity, isCertain: true } : callbackFlaw(handler);
+}
+
+/** Throws if the handler cannot work with this number of arguments. */
+export function checkHandler(handler: AnyHandler, count: number): void {
+  const flaw = flawOf(handler);
+  if (flaw?.isCertain && count <= flaw.count) throw new TypeError(flaw.text);
+}
+
+/** Returns a function that calls the handler, and throws if the handler has not done its work when it returns. */
+export function guarded<Args extends unknown[]>(handler: (...args: Args) => unknown): (...args: Args) => unknown {
+  const flaw = flawOf(handler as unknown as AnyHandler);
+  return (...args) => {
+    const applies = flaw && args.length <= flaw.count;
+    if (applies && flaw.isCertain) throw new PermanentFailure(flaw.text);
+    const value = handler(...args);
+    if (!applies || typeof Object(value).then === "function") return value;
+    if (!flaw.onlyWarns) throw new PermanentFailure(flaw.text);
+    warnOnce("callback", flaw.text);
+    return value;
+  };
+}
