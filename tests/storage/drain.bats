@@ -221,10 +221,10 @@ work_with_free() {
 
         use_defaults
         start_full "$1" 2000
+        drmqctl groups alter workers --breaker off
         for node in $(seq "$1"); do
                 fallocate -l "$(($(df -k --output=avail "$cluster/$node/disk" | tail -n 1) - $2))K" "$cluster/$node/disk/more"
         done
-        drmqctl groups alter workers --breaker off
         # Jobs that take some time are acknowledged in small groups, which take the most space.
         start_worker "__import__('waiting').let_time_pass(0.001, 'the job is running')
     if int(job.id.split(':')[-1]) % 50 == 0: raise drmq.PermanentFailure()"
