@@ -30,7 +30,7 @@ skip_cold(const struct partition *p, uint64_t evicted_offset, struct timestamp_s
 }
 
 static bool may_skip(const struct timestamp_search *t, const struct timestamp_span *span) {
-        if (!span || span->first > t->offset || span->highest_ms >= t->time_ms)
+        if (span->first > t->offset || span->highest_ms >= t->time_ms)
                 return false;
         return !t->wants_highest || (span->first == t->offset && span->end <= t->end_offset);
 }
@@ -50,7 +50,7 @@ static uint64_t skip(const struct broker *b,
                 if (skip_cold(p, evicted_offset, t))
                         continue;
                 span = t->wants_highest && t->reads_all ? NULL : spans_find(b, p->id, t->offset);
-                if (!may_skip(t, span)) {
+                if (!span || !may_skip(t, span)) {
                         dead = partition_dead_from(p, t->offset);
                         return MIN(t->end_offset,
                                    MIN(dead ? dead->first : UINT64_MAX,
@@ -61,7 +61,7 @@ static uint64_t skip(const struct broker *b,
                 t->highest_ms = MAX(t->highest_ms, span->highest_ms);
                 t->has_guessed |= t->wants_highest;
                 t->offset = span->end;
-                while (!t->wants_highest && may_skip(t, span = spans_next(span)))
+                while (!t->wants_highest && (span = spans_next(span)) && may_skip(t, span))
                         t->offset = span->end;
         }
 }
