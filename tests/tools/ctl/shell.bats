@@ -98,7 +98,7 @@ has_no_leases() { [[ $(left_to_do "$1") == *' 0' ]]; }
 }
 
 @test "Ctrl-Z stops it with the terminal as it was, and the line is there again" {
-        PS1='$ ' timeout 60 "$BATS_TEST_DIRNAME/../../lib/terminal.pl" bash --norc -i <<'END'
+        timeout 60 env PS1='$ ' "$BATS_TEST_DIRNAME/../../lib/terminal.pl" bash --norc -i <<'END'
                 see \$ $
                 type drmqctl shell\r
                 see drmq> $

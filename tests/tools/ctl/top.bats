@@ -113,7 +113,7 @@ is_about() { # N RATE
 }
 
 @test "live: the terminal is as it was, after q and while it is stopped" {
-        PS1='$ ' timeout 60 "$BATS_TEST_DIRNAME/../../lib/terminal.pl" bash --norc -i <<'END'
+        timeout 60 env PS1='$ ' "$BATS_TEST_DIRNAME/../../lib/terminal.pl" bash --norc -i <<'END'
                 see \$ $
                 type drmqctl top\r
                 see q: quit
