@@ -170,6 +170,35 @@ EOF
         [ "$(xargs <a)" = '4 5 6 7' ]
 }
 
+@test "a committed offset inside an open transaction is not past the end" {
+        drmq-send "$topic" a
+        /usr/bin/python3 - "$(cat "$(drmqd_dir)/address")" "$topic" 3>&- <<'EOF' &
+import os, signal, sys
+from confluent_kafka import Producer
+address, topic = sys.argv[1:]
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+producer = Producer({"bootstrap.servers": address, "transactional.id": topic})
+producer.init_transactions()
+producer.begin_transaction()
+for value in "bcd":
+    producer.produce(topic, value)
+producer.flush()
+os.mkdir("open")
+signal.sigwait([signal.SIGUSR1])
+producer.commit_transaction()
+EOF
+        pids+=($!)
+        wait_until test -e open
+        commit_as_kafka 3
+        # The other topic's message shows that the member has checked its offsets.
+        drmq-send "$topic-other" started
+        member a -n 2 "$topic-other"
+        wait_until grep started a
+        kill -USR1 "${pids[0]}"
+        exits_with "${pids[1]}" 0
+        [ "$(xargs <a)" = 'started d' ]
+}
+
 @test "--from end skips nothing in a partition or a topic that is created during the run" {
         drmq-send "$topic" old
         member a --from end --lease 1min "$topic-late"
