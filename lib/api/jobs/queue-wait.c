@@ -93,11 +93,28 @@ explain_finished(struct awaited_partition *p, const Drmq__Proto__JobTotals *now,
                 &n);
 }
 
+/* A group may lease an expired job before it skips it, so the job is unfinished again for a moment. Returns the
+ * number of such jobs, which are counted again when they end. */
+static uint64_t take_back_expired(struct awaited_partition *p, const Drmq__Proto__JobTotals *now) {
+        const Drmq__Proto__JobTotals *old = &p->totals;
+        uint64_t n;
+
+        if (now->group_id == 0 || now->group_id != old->group_id)
+                return 0;
+        /* The total also falls if expired jobs are deleted, but then the group counts them as lost. */
+        n = rise(rise(old->n_lost, now->n_lost), rise(now->n_expired, old->n_expired));
+        n = MIN(n, p->n_unrun[UNRUN_EXPIRED]);
+        p->n_unrun[UNRUN_EXPIRED] -= n;
+        return n;
+}
+
 static void note_totals(struct awaited_partition *p, const Drmq__Proto__JobCount *count) {
         p->wait->lacks_unrun |= !count->totals;
-        if (count->totals && p->has_totals)
-                explain_finished(p, count->totals, rise(count->n_unfinished, p->n_below));
-        else if (count->totals) {
+        if (count->totals && p->has_totals) {
+                const uint64_t n_before = p->n_below + take_back_expired(p, count->totals);
+
+                explain_finished(p, count->totals, rise(count->n_unfinished, n_before));
+        } else if (count->totals) {
                 p->n_unrun[UNRUN_EXPIRED] += count->totals->n_expired_ahead;
                 p->n_unrun[UNRUN_CANCELLED] += count->totals->n_cancelled_ahead;
         }

@@ -176,6 +176,18 @@ start_wait() {
         [ "$(grep -aoE '[0-9]+ jobs? ha[a-z ]+' err | xargs)" = '3 jobs have been purged 1 job has expired 2 jobs have been cancelled or skipped' ]
 }
 
+@test "an expired job is counted once, although the group leases it before it skips it" {
+        drmqctl topics create "$topic" --partitions 1 --group g
+        for _ in $(seq 100); do
+                printf '{"value":"%s"%s}\n' true '' expired ',"ttl_ms":1'
+        done | drmq-send "$topic" --json
+        wait_until has_left 100
+        start_wait
+        timeout 60 drmq-recv "$topic" -g g -e --exec sh
+        worker_exits 0
+        [ "$(grep -aoE '[0-9]+ jobs? ha[a-z ]+' err)" = '100 jobs have expired' ]
+}
+
 @test "a replaced job that a queue without a group deletes is not lost" {
         drmqctl topics create "$topic" --partitions 1 --cleanup acked --retention 1h
         drmq-send "$topic" --id a --replace false
