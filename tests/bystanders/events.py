@@ -213,23 +213,34 @@ def sort(run):
         metrics = "".join(machine.ctl("metrics").stdout for machine in cluster.machines)
         return sum(map(int, re.findall(rf"^drmq_sort_{name}\S*\s+(\d+)", metrics, re.M)))
 
-    def send_more():
-        """The backlog must outweigh each shard's padding. Otherwise the cleaner sorts while it removes the padding,
-        which the metric does not count."""
-        shards = {row["shard"] for row in cluster.json("topics", "describe", "scattered")[0]["partitions"]}
-        for topic, text, count in ("brief", "x" * 1000, 500), ("scattered", "x" * 16000, 500 * len(shards)):
-            cluster.run("drmq-send", "-b", cluster.running()[0].socket, topic, "--partitioner", "round-robin",
-                        "--batch", "1K", input=(text + "\n") * count)
-        until(lambda: cluster.json("topics", "describe", "brief")[0]["messages"] == 0, "the messages to expire")
-        # The expired messages make the cleaners close the segments, which would take much longer to fill.
-        cluster.ctl("clean", "--wait")
+    def send(topic, *options, lines):
+        cluster.run("drmq-send", "-b", cluster.running()[0].socket, topic, "--batch", "1K", *options,
+                    input="".join(line + "\n" for line in lines))
+
+    def fill_segment():
+        """Sends half a segment to one shard. Only a segment that fills by itself is rewritten just to sort it."""
+        numbers = itertools.islice(itertools.cycle(partitions), 2000)
+        send("scattered", "--json", lines=(json.dumps({"partition": n, "value": "x" * 16000}) for n in numbers))
         until(lambda: not total("pending_bytes"), "the end of sorting", 1)
         return total("written_bytes_total")
 
-    before = total("written_bytes_total")
     cluster.ctl("topics", "create", "scattered", "--partitions", 100)
     cluster.ctl("topics", "create", "brief", "--partitions", 20, "--retention", "1s")
-    until(lambda: send_more() > before, "a sorted pack")
+    rows = cluster.json("topics", "describe", "scattered")[0]["partitions"]
+    shards = sorted({row["shard"] for row in rows})
+
+    # The expired messages make every shard's cleaner close its segment, and sort it while it removes them.
+    send("brief", "--partitioner", "round-robin", lines=["x" * 1000] * 500)
+    send("scattered", "--partitioner", "round-robin", lines=["x" * 16000] * 500 * len(shards))
+    until(lambda: cluster.json("topics", "describe", "brief")[0]["messages"] == 0, "the messages to expire")
+    cluster.ctl("clean", "--wait")
+
+    shard = run.random.choice(shards)
+    partitions = [row["partition"] for row in rows if row["shard"] == shard]
+    before = total("written_bytes_total")
+    cluster.ctl("config", "set", "log.checkpoint_size", "8M")
+    until(lambda: fill_segment() > before, "a sorted pack")
+    cluster.ctl("config", "unset", "log.checkpoint_size")
     run.settle()
     for topic in "scattered", "brief":
         cluster.ctl("topics", "delete", topic, "--yes")
