@@ -268,6 +268,41 @@ EOF
         done
 }
 
+@test "a member reports the messages that were purged before it had read them, and continues" {
+        drmq-send "$topic" a
+        member a --lease 1min
+        wait_until described '.positions[0].position == 1'
+        kill -STOP "${pids[0]}"
+        # The first message can complete a fetch that was already waiting.
+        drmq-send "$topic" b
+        drmq-send "$topic" c d
+        drmqctl topics purge "$topic" --yes
+        drmq-send "$topic" e
+        kill -CONT "${pids[0]}"
+        wait_until grep -x e a
+        grep "Offsets [12] to 3 of $topic/0 were removed" a.err
+}
+
+@test "a member fails if its partition becomes shorter, because the node was given older files" {
+        local data
+        data=$(drmqd_dir)/data
+
+        drmq-send "$topic" a
+        member a --lease 1min
+        wait_until described '.positions[0].position == 1'
+        stop_drmqd
+        cp -a "$data" older
+        start_drmqd
+        drmq-send "$topic" b c
+        wait_until described '.positions[0].position == 3'
+        stop_drmqd
+        rm -r "$data"
+        mv older "$data"
+        start_drmqd
+        exits_with "${pids[0]}" 7
+        grep 'a partition has become shorter' a.err
+}
+
 @test "options that make no sense are rejected" {
         local options
 
