@@ -271,6 +271,8 @@ work_with_free() {
         run ! timeout 60 drmq-recv jobs -g late --timeout 2s -e --exec true
         [[ $output == *"timed out waiting for room: a node's disk is full"* ]]
         [ "$(grep -c 'Waiting for room' <<<"$output")" = 1 ]
+        run ! drmqctl --timeout 2s groups alter workers --tries 7
+        [[ $output == *'the settings are stored, but may not hold everywhere yet'* ]]
         rm "$cluster/1/disk/more"
         free_disks
         n_runs=$(wc -l <runs)
