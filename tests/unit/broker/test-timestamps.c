@@ -288,6 +288,28 @@ TEST(repeated_scans_do_not_leave_short_spans) {
         end(&n);
 }
 
+TEST(at_their_limit_the_spans_are_kept_for_a_minute_and_searches_stay_right) {
+        const struct timestamp_span span = { .first = 0, .end = 1 };
+        uint64_t first_id, id;
+        struct node n;
+
+        begin(&n, 1);
+        append(&n, MESSAGES, 0);
+        first_id = id = n.first + PARTITIONS;
+        do {
+                ASSERT_LT(id - first_id, 1000000);
+                spans_add(n.f.broker, id, &span, 0);
+        } while (spans_find(n.f.broker, id++, 0));
+        search_randomly(&n);
+        ASSERT_NOT_NULL(spans_find(n.f.broker, first_id, 0));
+
+        broker_fixture_run(&n.f, USEC_PER_MINUTE);
+        search_randomly(&n);
+        ASSERT_NULL(spans_find(n.f.broker, first_id, 0));
+        ASSERT_NOT_NULL(spans_find(n.f.broker, n.first, 0));
+        end(&n);
+}
+
 TEST(a_small_topic_does_not_scan_the_log_of_a_large_one) {
         struct node n;
         uint64_t large;
