@@ -48,7 +48,8 @@ TEST_JOBS ?= $(shell nproc)
 
 our_cppflags = -D_GNU_SOURCE -DDRMQ_VERSION='"$(VERSION)"' -Ilib -I$(B)/gen -I. $(PKG_CFLAGS)
 our_warnings := -Wall -Wextra -Wmissing-prototypes -Wstrict-prototypes -Wshadow -Wvla -Wformat=2 -Wundef
-our_cflags := -std=gnu17 -O2 -g -fvisibility=hidden -fPIC -pthread $(our_warnings)
+# C23, under the name that Debian 12's GCC and clang also know.
+our_cflags := -std=gnu2x -O2 -g -fvisibility=hidden -fPIC -pthread $(our_warnings)
 our_ldflags := -pthread -Wl,--as-needed
 libs = $(PKG_LIBS) -lsnappy
 

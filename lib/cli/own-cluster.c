@@ -93,7 +93,7 @@ static int request_id(const char *addresses, usec_t timeout_usec, char ret[stati
         return r != -ENOTCONN && r != -ETIMEDOUT;
 }
 
-static int unreachable(const char *address) {
+static int log_unreachable(const char *address) {
         return log_error_errno(
                 -ENOTCONN,
                 "This service cannot reach any broker (tried the local sockets and %s); is drmqd running?",
@@ -114,7 +114,7 @@ static int select_first(const char *path, usec_t timeout_usec, struct cluster *r
                 if (r < 0)
                         return r;
                 if (!is_socket(ret->addresses) && !has_responded)
-                        return unreachable(ret->addresses);
+                        return log_unreachable(ret->addresses);
         }
         if (is_socket(ret->addresses)) {
                 r = connect_new_among(ret->addresses, timeout_usec, &c)
@@ -158,7 +158,7 @@ static int select_recorded(const char *path, usec_t timeout_usec, struct cluster
                         own->addresses,
                         path);
         if (r == 0 && is_port)
-                return unreachable(own->addresses);
+                return log_unreachable(own->addresses);
         if (!has_id(&now) || streq(now.id, own->id))
                 return r;
 

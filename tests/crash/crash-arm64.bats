@@ -10,7 +10,7 @@ setup_file() {
         cd "$BATS_FILE_TMPDIR" || return
         local root=$BATS_TEST_DIRNAME/../..
 
-        aarch64-linux-gnu-gcc -std=gnu17 -O2 -Wall -Wextra -Werror -D_GNU_SOURCE -I"$root/lib" -I"$root" -c \
+        aarch64-linux-gnu-gcc -std=gnu2x -O2 -Wall -Wextra -Werror -D_GNU_SOURCE -I"$root/lib" -I"$root" -c \
                 "$root"/lib/base/{alloc,crc32c,fs,random}.c "$root/tests/lib/test.c" "$root/tests/unit/base/test-crc32c.c"
         aarch64-linux-gnu-gcc -static -o with-crc ./*.o
 
