@@ -260,7 +260,7 @@ has_messages() { # TOPIC N
         page_example drmq_producer 1 >program.c
         # shellcheck disable=SC2046
         ${CC:-cc} -Wall -Wextra -Werror -o program program.c $(pkg-config --cflags libdrmq) -l:libdrmq.a \
-                $(pkg-config --static --libs libdrmq)
+                -Wl,--as-needed $(pkg-config --static --libs libdrmq)
         run ! grep -q 'NEEDED.*libdrmq' <(readelf -d program)
         LD_LIBRARY_PATH='' ./program inside
         # Its other names are nobody's.
