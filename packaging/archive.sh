@@ -40,16 +40,29 @@ while read -r package file; do
         owners[${file#*/lib/"$triplet"/}]=${package%%:*}
 done < <(dpkg-query --admindir="$root/var/lib/dpkg" -S "*/lib/$triplet/*.so*" | grep -v diversion)
 
+# packaged_file NAME: prints the package's own file. If a later version was installed beside it, ldconfig has changed the link.
+packaged_file() {
+        local target name
+
+        target=$(readlink "${paths[$1]}" || echo "$1")
+        [ -z "${owners[$target]-}" ] || { echo "${paths[$1]}" && return; }
+        for name in "${!owners[@]}"; do
+                [[ $name != "$1".* || ${owners[$name]} != "${owners[$1]}" ]] || { echo "${paths[$name]}" && return; }
+        done
+        die "$1 is a link to $target, which is not in the package ${owners[$1]}."
+}
+
 # bundle NAME: copies a library and those that it needs, unless it is a part of glibc.
 bundle() {
-        local needed
+        local file needed
 
         [ -n "${paths[$1]-}" ] || die "no Debian package has the library $1. The archives are built on Debian 12."
         [ -z "${seen[$1]-}" ] && [ "${owners[$1]}" != libc6 ] || return 0
         seen[$1]=1
         used[${owners[$1]}]=1
-        install -D -m 644 "${paths[$1]}" "$libraries/${1##*/}"
-        for needed in $(patchelf --print-needed "${paths[$1]}"); do bundle "$needed"; done
+        file=$(packaged_file "$1")
+        install -D -m 644 "$file" "$libraries/${1##*/}"
+        for needed in $(patchelf --print-needed "$file"); do bundle "$needed"; done
 }
 
 mkdir -p "$top/bin"

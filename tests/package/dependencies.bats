@@ -45,6 +45,8 @@ make_root() {
         closure "$depends" >"$root/packages"
         xargs dpkg-query -L <"$root/packages" | grep -E '^/(bin|lib|lib64|usr/(bin|lib|lib64|include|share/pkgconfig))/' |
                 tar -c --no-recursion --ignore-failed-read -T - 2>/dev/null | tar -x -C "$root" --keep-directory-symlink
+        # The host's link to a library may lead to a later version that no package has.
+        /sbin/ldconfig -n "$root"/usr/lib/*-linux-gnu
 }
 
 inside() {

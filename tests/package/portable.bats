@@ -117,7 +117,8 @@ END
 }
 
 @test "libstdc++ unwinds the stack and gets random numbers" {
-        g++ -x c++ -o "$root/tmp/throw" -Wl,--disable-new-dtags,-rpath,"$home/lib/drmq-portable" - <<'END'
+        # The archive has Debian's library, which can be too old for a program from another compiler.
+        /usr/bin/g++ -x c++ -o "$root/tmp/throw" -Wl,--disable-new-dtags,-rpath,"$home/lib/drmq-portable" - <<'END'
 #include <random>
 #include <stdexcept>
 int main() {

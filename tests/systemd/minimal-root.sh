@@ -34,6 +34,8 @@ ln -s usr/{bin,sbin,lib,lib64} "$root"
         printf '%s\n' /etc/{nsswitch.conf,pam.d/common-*} /var/lib/dpkg/info/format
         for package in "${packages[@]}"; do printf '%s\n' /var/lib/dpkg/info/"$package"{,:*}.list; done
 } | sort -u | perl -lne 'print substr $_, 1 if -e || -l' | tar -C / --no-recursion -cT - | tar -C "$root" -x
+# The host's link to a library may lead to a later version that no package has.
+/sbin/ldconfig -n "$root"/usr/lib/*-linux-gnu
 dpkg-query -s "${packages[@]}" >"$root/var/lib/dpkg/status"
 cp /usr/share/base-passwd/passwd.master "$root/etc/passwd"
 cp /usr/share/base-passwd/group.master "$root/etc/group"
