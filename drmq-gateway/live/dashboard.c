@@ -33,7 +33,7 @@ static const struct {
 static const char instructions[] =
         "The DRMQ dashboard is not installed.\n"
         "\n"
-        "Building it needs Node.js 18 or later and npm. In the source directory, run:\n"
+        "Building it needs Node.js 26 or later and npm. In the source directory, run:\n"
         "\n"
         "    make dashboard\n"
         "\n"

@@ -41,7 +41,7 @@ $(B)/dashboard-source: FORCE
 
 $(dashboard_files) &: $(B)/dashboard-source $(if $(filter npm,$(DASHBOARD)),$(W)/bundle/stamp) \
   $(addprefix $(web)/,dashboard.mk index.html icon.svg) $(wildcard $(web)/src/*.* $(web)/src/*/*.*)
-	$(if $(filter no,$(DASHBOARD)),$(error The dashboard needs Node.js 18 or later and npm))
+	$(if $(filter no,$(DASHBOARD)),$(error The dashboard needs Node.js 26 or later and npm))
 	$(call say,ESBUILD)$(esbuild_$(DASHBOARD)) $(web)/src/main.tsx --bundle --minify --target=es2022 --log-level=warning --outdir=$(D)
 	$(quiet)cp $(web)/index.html $(D)/index && cp $(web)/icon.svg $(D)
 

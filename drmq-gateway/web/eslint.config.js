@@ -8,7 +8,7 @@ export default typescript.config(
   js.configs.recommended,
   {
     files: ["src/**/*.{ts,tsx}"],
-    extends: [typescript.configs.strict, hooks.configs["recommended-latest"]],
+    extends: [typescript.configs.strict, hooks.configs.flat.recommended],
     rules: {
       eqeqeq: "error",
       "no-restricted-syntax": [

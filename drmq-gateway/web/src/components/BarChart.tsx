@@ -39,7 +39,7 @@ export function BarChart({ label, series, bars, format, unitOf }: Props) {
   const slot = Math.max(width - LEFT - RIGHT, 1) / (bars.length || 1);
   const heightOf = (value: number) => (value / (step * steps)) * (HEIGHT - TOP - BOTTOM);
   const tickEvery = 2 * Math.ceil(TICK_WIDTH / slot / 2);
-  const open = (bar: ChartBar | undefined) => bar?.href && (location.hash = bar.href);
+  const open = (bar: ChartBar | undefined) => bar?.href && location.assign(bar.href);
 
   function onKeyDown(event: KeyboardEvent) {
     const move = { ArrowLeft: -1, ArrowRight: 1 }[event.key];

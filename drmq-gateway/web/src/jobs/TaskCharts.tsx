@@ -25,6 +25,7 @@ function histogramBars(histogram: Statistics["histogram"]): ChartBar[] {
 export function TaskCharts({ statistics: { series, step_ms, histogram, tasks }, filter }: { statistics: Statistics; filter: Filter }) {
   const points = new Map(series.map((point) => [point.time, point]));
   const steps = Math.ceil(((filter.since === "1h" ? 1 : 24) * 3_600_000) / step_ms);
+  // eslint-disable-next-line react-hooks/purity -- the chart ends at the present, and each refresh of the statistics renders it again
   const last = Math.max(Math.floor(Date.now() / step_ms) * step_ms, ...points.keys());
   const timed = sum(histogram, (bucket) => bucket.count);
 
