@@ -191,9 +191,8 @@ check-cluster: deps-more deps-kafka all $(planted_daemon)
 check-mirror: deps-more all release
 	$(call run_tests,$(sort $(wildcard tests/mirror/*.bats)),DRMQ_RELEASES='$(abspath $(RELEASES:%=build/release/%))')
 
-# The tests of the releases install it again unless the stamp is a copy of the lock file.
 build/oidc-provider/installed: $(addprefix tests/lib/oidc/,package.json package-lock.json .npmrc) | deps-kafka
-	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent && cp package-lock.json $(@F)
+	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent && touch $(@F)
 check-clients check-interop check-security check-upgrade check-volumes: build/oidc-provider/installed
 
 .PHONY: check-security
@@ -214,7 +213,8 @@ without_f55be4d1 := level-9 no-overlap job-libraries libraries-% setup $(without
 without_14f2cf83 := level-8 moves-level-8 $(without_f55be4d1)
 without_f0783d1 := features gateway moves-gateway $(without_14f2cf83)
 upgrade_suites = $(filter-out $(patsubst %,tests/upgrade/%.bats,first-release $(without_$(1))),$(wildcard tests/upgrade/*.bats))
-check-upgrade: deps-kafka all release deps-clients build/bullmq/installed build/example-node/installed build/example-python/installed
+check-upgrade: deps-kafka all release deps-clients
+	@tests/upgrade/install-tools.sh
 	$(call run_tests,$(sort tests/upgrade/first-release.bats@f0783d1 $(foreach r,$(RELEASES),$(addsuffix @$(r),$(call upgrade_suites,$(r))))))
 
 # Each suite runs in its own container; see tests/systemd/README.md.

@@ -7,6 +7,8 @@
 load ../clients/clients
 use_real_jq
 
+released_tools=$root/build/release/5542c23f/build # see install-tools.sh
+
 # The exceptions. Each is a sed script for one of the release's files, and must change it.
 make_exceptions() {
         # RELEASES LIBRARIES FILE SCRIPT REASON
@@ -53,13 +55,13 @@ make_tree() { # current|released
         mkdir -p "$out"
         tar -C "$source" --exclude={./clients/python/tests,./clients/node/test,node_modules} -c ./{clients,Makefile} | tar -C "$tree" -x
         tar -C "$DRMQ_RELEASE" -c clients/{python/tests,node/test} docs tests | tar -C "$tree" -x
-        ln -s "$built"/{venv,node} "$out"
-        ln -s "$root"/build/{bullmq,example-node,example-python,oidc-provider} "$tree/build"
+        ln -s "$released_tools"/clients/{venv,node} "$out"
+        ln -s "$released_tools"/{bullmq,example-node,example-python,oidc-provider} "$tree/build"
         if [ "$libraries" = current ]; then
                 cp "$built"/drmq-* "$out"
         else
                 "$python" -m pip wheel --quiet --no-index --no-build-isolation --wheel-dir "$out" "$tree/clients/python"
-                ln -s "$built/node/node_modules" "$tree/clients/node"
+                ln -s "$out/node/node_modules" "$tree/clients/node"
                 # The package's own installation would empty the shared modules.
                 sed -i 's/"npm ci [^&]*&& /"/' "$tree/clients/node/package.json"
                 (cd "$tree/clients/node" && npm pack --silent --foreground-scripts --pack-destination "$out")
