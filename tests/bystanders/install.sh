@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# install.sh RELEASE: installs the Kafka client and Django in build/bystanders, and builds the clients of that release, unless they
-# are up to date. Run `make deps-clients` first.
+# install.sh RELEASE: installs the Kafka and SQS clients and Django in build/bystanders, and builds the clients of that release, unless
+# they are up to date. Run `make deps-clients` first.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 release=${1:?usage: install.sh RELEASE}
@@ -13,13 +13,13 @@ make/deps.sh bystanders
 tests/upgrade/build-release.sh "$release" "build/release/$release"
 
 if ! cmp -s tests/bystanders/requirements.txt $out/venv/requirements.txt; then
-        /usr/bin/python3 -m venv --clear --system-site-packages $out/venv
-        $out/venv/bin/pip install --quiet --disable-pip-version-check --no-deps --ignore-installed -r tests/bystanders/requirements.txt
+        python3 -m venv --clear $out/venv
+        $out/venv/bin/pip install --quiet --disable-pip-version-check --no-deps -r tests/bystanders/requirements.txt
         cp tests/bystanders/requirements.txt $out/venv/
 fi
 
 if [ ! -e "$out/node-$release/built" ]; then
         $modules/.bin/tsc --project "build/release/$release/clients/node" --noCheck --declaration false \
-                --typeRoots $modules/@types --outDir "$out/node-$release"
+                --rootDir "build/release/$release/clients/node/src" --typeRoots $modules/@types --outDir "$out/node-$release"
         touch "$out/node-$release/built"
 fi

@@ -11,7 +11,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK=1
 make/deps.sh clients
 
 if ! cmp -s tests/clients/requirements.txt "$out/venv/requirements.txt"; then
-        /usr/bin/python3 -m venv --clear "$out/venv"
+        python3 -m venv --clear "$out/venv"
         # The tests write no bytecode, so each of their processes would otherwise compile Django again.
         "$out/venv/bin/pip" install --quiet --no-deps -r tests/clients/requirements.txt
         cp tests/clients/requirements.txt "$out/venv/"

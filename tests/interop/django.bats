@@ -63,7 +63,7 @@ contract() { # PYTHON [DIRECTORY OF django-tasks]
 }
 
 @test "enqueue accepts the deferred annotations of the newest Python" {
-        PYTHONPATH=$PYTHONPATH:$(echo "$installed"/django6/lib/python3.12/site-packages) "$installed/versions/newest/bin/python" - <<'END'
+        "$installed/django6/bin/python" - <<'END'
 import django.conf, django.tasks, drmq.testing
 django.conf.settings.configure(TASKS={"default": {"BACKEND": "drmq.django.Backend"}})
 @django.tasks.task

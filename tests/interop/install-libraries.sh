@@ -16,7 +16,6 @@ runtimes() { # NAME PYTHON NODE
         echo "$wanted" >"$out/installed"
 }
 runtimes oldest 3.10 18.18
-runtimes newest 3.15 26
 
 # Celery's driver for Redis.
 [ -d build/interop/redis ] || build/clients/venv/bin/python -m pip install --quiet --target build/interop/redis redis==6.4.0

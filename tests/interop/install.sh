@@ -16,19 +16,19 @@ tar -xf build/interop/registry/*.tar.gz -C build/interop/registry
 tests/lib/fetch-jars.sh tests/interop/jars/keycloak.pom.xml build/interop/keycloak
 tests/containers/fetch-tools.sh build/containers
 
-for name in python django; do
-        cmp -s {tests,build}/interop/"$name"/requirements.txt && continue
-        /usr/bin/python3 -m venv --clear "build/interop/$name"
-        "build/interop/$name/bin/pip" install --quiet --disable-pip-version-check -r "tests/interop/$name/requirements.txt"
-        cp {tests,build}/interop/"$name"/requirements.txt
-done
+make_venv() { # NAME PYTHON DIRECTORY
+        local requirements=tests/interop/$3/requirements.txt out=build/interop/$1
 
-# Django 6 needs a later Python than Debian 12 has.
-if ! cmp -s tests/interop/django/requirements.txt build/interop/django6/requirements.txt; then
-        micromamba create -y -q -p "$PWD/build/interop/django6" -c conda-forge python=3.12 pip
-        build/interop/django6/bin/python -m pip install --quiet -r tests/interop/django/requirements.txt
-        cp tests/interop/django/requirements.txt build/interop/django6/
-fi
+        ! cmp -s "$requirements" "$out/requirements.txt" || return 0
+        "$2" -m venv --clear "$out"
+        "$out/bin/pip" install --quiet --disable-pip-version-check -r "$requirements"
+        cp "$requirements" "$out/"
+}
+make_venv python python3 python
+make_venv django6 python3 django
+# Debian 12's Python gets Django 5.2, which needs the backport of the tasks API.
+make_venv django /usr/bin/python3 django
+
 for version in 0.9.0 0.10.0 0.11.0 0.12.0; do
         [ -d build/interop/django-tasks/$version ] || build/interop/django/bin/pip install --quiet --disable-pip-version-check \
                 --target build/interop/django-tasks/$version --no-deps django-tasks==$version django-stubs-ext==6.1.4

@@ -1,7 +1,8 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The libraries' own tests on the oldest supported and the newest Python and Node. install-libraries.sh has the versions.
+# The libraries' own tests on the oldest supported Python and Node. install-libraries.sh has the versions, and
+# tests/clients runs the newest.
 
 load ../clients/clients
 
@@ -36,6 +37,4 @@ on_python() { python=$versions/$1/bin/python each run_pytest tests/test_*.py; }
 on_node() { [ -x "$versions/$1/bin/node" ] && PATH=$versions/$1/bin:$PATH each run_node_test ./*.test.mjs; }
 
 @test "the oldest Python" { on_python oldest; }
-@test "the newest Python" { on_python newest; }
 @test "the oldest Node" { on_node oldest; }
-@test "the newest Node" { on_node newest; }

@@ -30,6 +30,7 @@ tls_setup() {
 tls_ca() {
         mkdir -p "$tls"
         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650 -subj "/CN=Test CA $1" \
+                -addext keyUsage=critical,keyCertSign,cRLSign \
                 -keyout "$tls/$1.key" -out "$tls/$1.pem" 2>/dev/null
 }
 

@@ -10,7 +10,7 @@ const exporter: SpanExporter = {
     for (const span of spans) {
       const { traceId, spanId } = span.spanContext();
       const fields = { name: span.name, kind: SpanKind[span.kind], status: SpanStatusCode[span.status.code] };
-      appendFileSync("spans", `${JSON.stringify({ ...fields, trace: traceId, id: spanId, parent: span.parentSpanId })}\n`);
+      appendFileSync("spans", `${JSON.stringify({ ...fields, trace: traceId, id: spanId, parent: span.parentSpanContext?.spanId })}\n`);
     }
     done({ code: 0 });
   },

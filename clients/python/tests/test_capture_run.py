@@ -114,15 +114,16 @@ backend = {"BACKEND": "drmq.django.Backend", "QUEUES": ["default", "bulk"], "OPT
 django.conf.settings.configure(DATABASES={"default": database}, TASKS={"default": backend})
 django.setup()
 from django.db import connection, transaction
-import django_tasks, drmq.django
-@django_tasks.task(enqueue_on_commit=False)
+import django.test, django_tasks, drmq.django
+@django_tasks.task()
 def insert():
     connection.cursor().execute("INSERT INTO t VALUES (1)")
 own = drmq.django.app().task(name="own", queue="default", every="1h")(insert.func)
 with drmq.testing.Capture() as capture, transaction.atomic():
     connection.cursor().execute("CREATE TABLE t (n)")
     for run in capture.run, asgiref.sync.async_to_sync(capture.run_async):
-        insert.enqueue()
+        with django.test.TestCase.captureOnCommitCallbacks(execute=True):
+            insert.enqueue()
         own.options(queue="bulk", connection=False).send()
         run()
     assert connection.cursor().execute("SELECT count(*) FROM t").fetchone() == (4,)

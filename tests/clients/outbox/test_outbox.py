@@ -84,7 +84,7 @@ def sql(pooler, place, start, monkeypatch):
     """Creates the outbox. The queries of the test itself bypass PgBouncer."""
     def query(text, *values):
         if "sqlite" in place:
-            with contextlib.closing(sqlite3.connect("db", WAIT, isolation_level=None)) as connection:
+            with contextlib.closing(sqlite3.connect("db", timeout=WAIT, isolation_level=None)) as connection:
                 return connection.execute(text.replace("%s", "?"), values).fetchall()
         with psycopg.connect(port=5432, autocommit=True, client_encoding="UTF8") as connection:
             cursor = connection.execute(text, values or None)
