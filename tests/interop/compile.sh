@@ -11,7 +11,7 @@ for name in flink spring; do
 done
 
 # The path and classfile warnings are about the libraries' own manifests and annotations.
-javac -J-XX:TieredStopAtLevel=1 -Xlint:all,-path,-classfile -Werror -proc:none -d build/interop/classes \
+javac -J-XX:TieredStopAtLevel=1 --release 25 -Xlint:all,-path,-classfile -Werror -proc:none -d build/interop/classes \
         -cp 'build/kafka/*:build/interop/flink/*:build/interop/spring/*' tests/interop/java/*.java tests/bench/*.java
 
 cd tests/interop/go

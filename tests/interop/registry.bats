@@ -9,25 +9,9 @@ load ../lib/cluster
 load ../kafka/scenario
 load interop
 
-find_java() {
-        local java
-
-        for java in java /usr/lib/jvm/*/bin/java; do
-                if "$java" --version | awk 'NR == 1 { exit int($2) < 21 }'; then
-                        echo "$java"
-                        return
-                fi
-        done
-        echo "Apicurio Registry needs Java 21 or later, in PATH or in /usr/lib/jvm" >&2
-        return 1
-}
-
 start_registry() {
-        local java
-
-        java=$(find_java)
         : >registry.out
-        start registry "$java" "${jvm[@]:1}" -Dapicurio.storage.kind=kafkasql "-Dapicurio.kafkasql.bootstrap.servers=$KAFKA" \
+        start registry "${jvm[@]}" -Dapicurio.storage.kind=kafkasql "-Dapicurio.kafkasql.bootstrap.servers=$KAFKA" \
                 -Dquarkus.{http,management}.{host=127.0.0.1,port=0} -jar "$installed/registry/quarkus-run.jar"
         eventually grep -oP 'Listening on: \Khttp://127.0.0.1:\d+' registry.out
         url=$(<attempt)/apis/ccompat/v7

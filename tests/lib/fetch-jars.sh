@@ -12,6 +12,6 @@ if cmp -s "$pom" "$dir/pom.xml"; then
 fi
 echo "Fetching the jars of $pom"
 rm -rf "$dir"
-mvn --batch-mode --quiet --file "$pom" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
+mvn --batch-mode --quiet --file "$pom" org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies \
         -DincludeScope=runtime -DoutputDirectory="$dir"
 cp "$pom" "$dir/pom.xml"

@@ -12,7 +12,7 @@ guide_packages() { sed -n "s/^    $1 install //p" docs/sqs.md | xargs -n 1; } # 
 
 requirements=$(guide_packages pip && cat tests/sqs/requirements.txt)
 if ! cmp -s - build/sqs-venv/requirements.txt <<<"$requirements"; then
-        /usr/bin/python3 -m venv --clear build/sqs-venv
+        python3 -m venv --clear build/sqs-venv
         # pip resolves the dependencies as it does for a reader. The tests import few modules, and Python compiles those on first use.
         build/sqs-venv/bin/pip install --quiet --disable-pip-version-check --no-compile -r /dev/stdin <<<"$requirements"
         echo "$requirements" >build/sqs-venv/requirements.txt

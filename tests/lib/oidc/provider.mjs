@@ -9,6 +9,7 @@ import { json, text } from "node:stream/consumers";
 
 const require = createRequire(new URL("../../../build/oidc-provider/", import.meta.url));
 const { default: Provider } = await import(require.resolve("oidc-provider"));
+const { default: MemoryAdapter } = await import(require.resolve("oidc-provider/lib/adapters/memory_adapter.js"));
 const { SignJWT, importJWK } = require("jose");
 
 const directory = process.argv[2];
@@ -47,6 +48,8 @@ function configure() {
   };
 
   provider = new Provider(issuer, {
+    // Each provider would otherwise have a store of its own, and a change of the settings would end all sessions.
+    adapter: (model) => new MemoryAdapter(model),
     clients: [...services, dashboard],
     clientDefaults: { id_token_signed_response_alg: alg },
     jwks: { keys: settings.keys },
