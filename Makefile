@@ -186,7 +186,7 @@ help:
 	@echo 'make check-bystanders     running applications through splits, restarts, kills and other events; SEEDS= selects'
 	@echo 'make check-reference      the same requests to Apache Kafka and to DRMQ, compared'
 	@echo 'make check-interop        Kafka tools, clients, Streams, Connect, MirrorMaker, Flink and check-reference;'
-	@echo '                          needs Go 1.26; lint-interop only compiles and vets its Java and Go programs'
+	@echo '                          needs Go 1.27 and Java 25; lint-interop only compiles and vets its Java and Go programs'
 	@echo 'make check-upgrade        data, tools and a cluster of each release against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
