@@ -50,7 +50,8 @@ our_cppflags = -D_GNU_SOURCE -DDRMQ_VERSION='"$(VERSION)"' -Ilib -I$(B)/gen -I. 
 our_warnings := -Wall -Wextra -Wmissing-prototypes -Wstrict-prototypes -Wshadow -Wvla -Wformat=2 -Wundef
 # C23, under the name that Debian 12's GCC and clang also know.
 our_cflags := -std=gnu2x -O2 -g -fvisibility=hidden -fPIC -pthread $(our_warnings)
-our_ldflags := -pthread -Wl,--as-needed
+# A debugger finds the packages of debug symbols by the build id, which not every compiler adds by default.
+our_ldflags := -pthread -Wl,--as-needed,--build-id
 libs = $(PKG_LIBS) -lsnappy
 
 ifneq ($(DEVELOPER),)
