@@ -6,6 +6,9 @@
 
 load clients
 
+# Node reads that file in a thread of its own while it starts, and a job's program could inherit the descriptor.
+unset NODE_EXTRA_CA_CERTS
+
 setup_file() {
         install_python "$built"/drmq-*.whl
         install_node

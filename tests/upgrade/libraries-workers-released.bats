@@ -2,5 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 
 load libraries
+unset NODE_EXTRA_CA_CERTS # as in tests/clients/workers.bats
 
 @test "the release's workers work with the released libraries" { suites_pass released workers.bats; }
