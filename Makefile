@@ -3,7 +3,7 @@
 # Builds the whole tree without recursion. The files in make/ test, install and package it. `make help` lists the goals.
 # Sources are found by wildcard: a new file needs no line here, a new folder of lib/ needs one in lib/layers.
 
-VERSION := 0.10.0
+VERSION := 0.11.0
 
 # ---- Paths ----
 

@@ -17,7 +17,7 @@ resources:
 images:
   - name: drmq
     newName: drmq
-    newTag: 0.10.0
+    newTag: 0.11.0
 
 secretGenerator:
   - name: drmq
