@@ -9,7 +9,7 @@ const SYNONYMS = [
   "priority urgent", "graceful shutdown sigterm",
 ].map((words) => words.split(" ").map(stem));
 // The first pattern that matches a passage's address gives its weight.
-const WEIGHTS = [[/architecture|internals|drmq-log|drmq-protocol|examples\/|upgrading.html#(from|feature)/, 0.4],
+const WEIGHTS = [[/architecture|internals|drmq-log|drmq-protocol|examples\/|upgrading.html#(from|feature|stored)/, 0.4],
   [/reference\/(python|node|drmq-tasks)\./, 0.45], [/^docs\//, 1], [/^man\/.*[^3]\.html/, 0.55], [/^/, 0.4]];
 
 function stem(word) {

@@ -76,7 +76,6 @@ END
 
 @test "the index lists every page, and the newcomer's path has fewer than 5,000 words" {
         for page in docs/*.md docs/jobs/*.md; do
-                [ "$(head -n 1 "$page")" != '# Moved' ] || continue # it keeps an address that a release names
                 [ "$page" = docs/README.md ] || grep -qF "(${page#docs/})" docs/README.md || { echo "$page is missing" >&2 && return 1; }
         done
         [ "$(guides | head -n 3 | xargs cat README.md | wc -w)" -lt 5000 ]
