@@ -194,7 +194,7 @@ static int check(struct engine *m) {
 
         r = await_mirror(m) ?: m->source->ops->refresh_offsets(m->source) ?: groups_compare(m, /* is_final= */ true, &n_groups);
         m->n_differences += n_groups;
-        if (r >= 0 && n_groups == 0 && mirror_copies_all(m))
+        if (r >= 0 && n_groups == 0 && m->is_native)
                 r = compare_state(m);
         return r ?: group_settings_sync(m) ?: compare_messages(m);
 }
@@ -206,7 +206,6 @@ int check_run(struct engine *m) {
         m->n_differences += mirror_log_missing(m, LOG_ERR);
         if (n_topics == 0)
                 return EXIT_NOTHING;
-        mirror_warn_of_versions(m);
         r = check(m);
         progress_clear(&m->progress);
         if (r < 0) {

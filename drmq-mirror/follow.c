@@ -384,7 +384,7 @@ static void set_groups_error(struct follower *f, int r) {
 static void write_groups(struct follower *f) {
         struct engine *m = f->mirror;
         const int r = hold_write(m);
-        const int error = MIN(r, 0) ?: mirror_copies_all(m) ? keys_sync(m) : 0;
+        const int error = MIN(r, 0) ?: m->is_native ? keys_sync(m) : 0;
 
         f->is_checked = r > 0 && m->hold.is_complete;
         if (r != 0 || error < 0)
@@ -605,7 +605,6 @@ int follow_run(struct engine *m) {
         m->source->timeout_usec = m->target->timeout_usec = MIN(m->timeout_usec, STEP_USEC);
         m->needs_refresh = true;
         notify_ready();
-        mirror_warn_of_versions(m);
 
         r = run_loop(&f);
         notify_stopping();

@@ -17,7 +17,7 @@ struct lease_group {
         struct map_node by_name;
         struct mirrored *topic; /* one that it reads; NULL: it is left out of this round */
         struct stored copied[DRMQ_GROUP_KEYS];
-        bool is_copied, has_warning, has_fair_warning;
+        bool is_copied;
         uint32_t configs_crc;
         char name[];
 };
@@ -48,9 +48,7 @@ static int want_scope(struct mirrored *t, const char *name) {
         struct engine *m = t->mirror;
         struct lease_group *g = group_of(map_find(&m->lease_groups, name));
 
-        if (!m->is_native || t->state >= DRMQ__PROTO__MIRROR_STATE__MIRROR_PROMOTING ||
-            roster_feature_level(native_roster(m->source)) <
-                    (scope_topic(name) ? FEATURE_LEVEL_QUEUE_SETTINGS : FEATURE_LEVEL_GROUP_LIMITS))
+        if (!m->is_native || t->state >= DRMQ__PROTO__MIRROR_STATE__MIRROR_PROMOTING)
                 return 0;
         if (!g) {
                 g = mem_alloc0(sizeof(*g) + strlen(name) + 1);
@@ -84,21 +82,16 @@ void group_settings_skip(struct engine *m, const char *name) {
                         g->topic = NULL;
 }
 
-/* Returns whether Kafka's group configs give some of the settings. Those are left out. */
-static bool unpack(const Drmq__Proto__GroupAlterResponse *response,
+/* Leaves out the settings that Kafka's group configs give. */
+static void unpack(const Drmq__Proto__GroupAlterResponse *response,
                    struct stored ret[static DRMQ_GROUP_KEYS]) {
-        bool has_configs = false;
-
         memset(ret, 0, DRMQ_GROUP_KEYS * sizeof(*ret));
         for (size_t i = 0; i < response->n_setting; i++) {
                 const Drmq__Proto__GroupStoredSetting *v = response->setting[i];
 
-                if (v->source == DRMQ_GROUP_BY_KAFKA)
-                        has_configs = true;
-                else if (v->key < DRMQ_GROUP_KEYS)
+                if (v->source != DRMQ_GROUP_BY_KAFKA && v->key < DRMQ_GROUP_KEYS)
                         ret[v->key] = (struct stored){ v->value, v->second, v->source };
         }
-        return has_configs;
 }
 
 static int call_target(const struct lease_group *g,
@@ -151,7 +144,7 @@ static int update_configs(const struct lease_group *g,
         Drmq__Proto__GroupAlterRequest read = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
         Drmq__Proto__GroupConfigRequest q = DRMQ__PROTO__GROUP_CONFIG_REQUEST__INIT;
         struct engine *m = g->topic->mirror;
-        const int r = mirror_copies_all(m) ? call_target(g, &read, &present) : 0;
+        const int r = call_target(g, &read, &present);
 
         for (size_t i = 0; present && i < _GROUP_CONFIG_KEY_MAX; i++) {
                 drmq__proto__group_config__init(rows + i);
@@ -188,7 +181,7 @@ static int update_target(const struct lease_group *g, const struct stored *wante
         r = call_target(g, &q, &response);
         if (r < 0)
                 return r;
-        (void) unpack(response, present);
+        unpack(response, present);
         if (memcmp(wanted, present, sizeof(present)) == 0)
                 return 0;
         if (m->is_check) {
@@ -214,40 +207,13 @@ static int target_has_settings(const struct lease_group *g) {
         return r < 0 ? r : response->n_setting + response->n_config > 0;
 }
 
-/* Fair turns only change the order, and an SQS send switches them on by itself, so they must not prevent a promotion.
- * Returns whether anything is left to write. */
-static bool fit_to_target(struct lease_group *g, struct stored wanted[static DRMQ_GROUP_KEYS]) {
-        const uint32_t level = roster_feature_level(native_roster(g->topic->mirror->target));
-
-        if (level >= group_setting_defs[DRMQ_GROUP_FAIR].feature_level)
-                return true;
-        if (wanted[DRMQ_GROUP_FAIR].value == 1 && !g->has_fair_warning) {
-                log_warning(
-                        "The keys of group %s do not take turns on the target until all its nodes are upgraded",
-                        g->name);
-                g->has_fair_warning = true;
-        }
-        wanted[DRMQ_GROUP_FAIR] = (struct stored){};
-        for (enum drmq_group_key key = 0; key < DRMQ_GROUP_KEYS; key++)
-                if (wanted[key].value > 0)
-                        return true;
-        return !scope_topic(g->name);
-}
-
 static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterResponse *response) {
         struct source *target = g->topic->mirror->target;
         struct stored wanted[DRMQ_GROUP_KEYS];
         uint32_t crc = 0;
         int r;
 
-        if (unpack(response, wanted) && !g->has_warning && !mirror_copies_all(g->topic->mirror)) {
-                log_warning(
-                        "Group %s has Kafka group configs, which are not copied. Set them on the target too",
-                        g->name);
-                g->has_warning = true;
-        }
-        if (!fit_to_target(g, wanted))
-                return 0;
+        unpack(response, wanted);
         for (size_t i = 0; i < response->n_config; i++) {
                 crc = crc32c(crc, response->config[i]->key, strlen(response->config[i]->key) + 1);
                 crc = crc32c(
@@ -272,12 +238,7 @@ static int take_settings(struct lease_group *g, const Drmq__Proto__GroupAlterRes
                 return r;
         if (!g->topic->group_problem)
                 g->topic->group_problem = mem_asprintf(
-                        "the settings of group %s cannot be copied: %s",
-                        g->name,
-                        scope_topic(g->name) && roster_feature_level(native_roster(target)) <
-                                                        FEATURE_LEVEL_QUEUE_SETTINGS
-                                ? QUEUE_SETTINGS_LEVEL_ERROR
-                                : target->error);
+                        "the settings of group %s cannot be copied: %s", g->name, target->error);
         target->error[0] = '\0';
         return 0;
 }

@@ -13,8 +13,6 @@
 #include "base/logging.h"
 #include "drmq-mirror/mirror.h"
 #include "state/groups/dead-letter.h"
-#include "state/groups/positions/group-progress.h"
-#include "state/groups/leases/snoozes.h"
 
 #define RESULT(name) DRMQ__PROTO__MIRROR_SYNC_RESULT__MIRROR_SYNC_##name
 #define SYNC_BYTES_MAX ((size_t) 2 << 20)
@@ -32,21 +30,6 @@ static bool needs_warning(struct mirrored *t, const char *group) {
         return true;
 }
 
-/* An older target would reject the whole progress. The jobs still keep their times and attempts. */
-static void adapt_progress(struct mirrored *t, Drmq__Proto__MirrorGroup *g) {
-        const size_t n = g->progress.len;
-
-        if (n == 0 ||
-            roster_feature_level(native_roster(t->mirror->target)) >= FEATURE_LEVEL_SNOOZES)
-                return;
-        g->progress.len = group_progress_size_without_snoozes(g->progress.data, n);
-        if (g->progress.len < n && needs_warning(t, g->name))
-                log_warning(
-                        "The target is below feature level 12, so the snoozed jobs of group %s in topic %s are copied as delayed jobs",
-                        g->name,
-                        t->name);
-}
-
 static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *groups) {
         struct pair *pair = p->userdata;
         Drmq__Proto__MirrorPartition selected = *groups;
@@ -62,7 +45,6 @@ static int collect(struct source_partition *p, Drmq__Proto__MirrorPartition *gro
                     patterns_match(&pair->topic->mirror->groups_wanted, g->name)) {
                         groups->group[i] = groups->group[n];
                         groups->group[n++] = g;
-                        adapt_progress(pair->topic, g);
                         if (g->is_partial && needs_warning(pair->topic, g->name))
                                 log_warning(
                                         "Group %s has too many unfinished jobs in topic %s to copy the retries and errors of all",
@@ -167,7 +149,7 @@ int groups_read(struct engine *m) {
 
         forget(m, /* is_source= */ true);
         if (m->is_native)
-                r = native_list_groups(m->source, mirror_copies_all(m), collect);
+                r = native_list_groups(m->source, /* with_progress= */ true, collect);
         else if (m->groups_wanted.n > 0)
                 r = m->source->ops->list_groups(m->source, on_offset, NULL);
         if (r >= 0)
@@ -336,7 +318,7 @@ static int add_state(struct engine *m) {
 }
 
 int groups_collect(struct engine *m) {
-        return groups_read(m) ?: mirror_copies_all(m) ? add_state(m) : 0;
+        return groups_read(m) ?: m->is_native ? add_state(m) : 0;
 }
 
 /* ---- Comparing ---- */

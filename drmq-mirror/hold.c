@@ -109,7 +109,7 @@ postpone_shard(struct source *s, struct native_partition **all, size_t n, void *
 
 /* Asks the source to postpone or resume its deletions (H4). If that fails, the end offsets are merely read once more. */
 static void postpone(struct engine *m, bool is_wanted) {
-        if ((!is_wanted && !m->hold.is_postponing) || !mirror_copies_all(m))
+        if ((!is_wanted && !m->hold.is_postponing) || !m->is_native)
                 return;
         m->hold.is_postponing = is_wanted;
         (void) native_visit(m->source, is_postponed, postpone_shard, &m->hold);
@@ -309,9 +309,9 @@ int hold_take(struct engine *m, bool is_complete) {
                         byte_writer_done(&p->groups);
                 p->groups = (struct byte_writer){};
         }
-        if (r >= 0 && mirror_copies_all(m))
+        if (r >= 0 && m->is_native)
                 r = job_records_read(m);
-        h->has_news |= !mirror_copies_all(m);
+        h->has_news |= !m->is_native;
         h->is_pending = true;
         if (r < 0)
                 drop_all(m);

@@ -77,18 +77,6 @@ void mirror_want(struct engine *m, struct source_partition *p, bool is_wanted) {
         p->is_wanted = is_wanted;
 }
 
-bool mirror_copies_all(const struct engine *m) {
-        return m->is_native &&
-               roster_feature_level(native_roster(m->source)) >= FEATURE_LEVEL_STANDBY &&
-               roster_feature_level(native_roster(m->target)) >= FEATURE_LEVEL_STANDBY;
-}
-
-void mirror_warn_of_versions(const struct engine *m) {
-        if (m->is_native && !mirror_copies_all(m))
-                log_warning(
-                        "Schedules, pauses, retries and de-duplication ids are not copied until all nodes of both clusters run DRMQ 0.5 or later");
-}
-
 /* The offsets of an unverified partition may refer to other messages. */
 bool pair_is_synced(const struct pair *p) {
         return p &&

@@ -238,9 +238,6 @@ const char *mirror_error(struct engine *m, int r);
 void mirror_want(struct engine *m, struct source_partition *p, bool is_wanted);
 /* Logs the names without a wildcard that the source lacks, and returns their number. */
 size_t mirror_log_missing(const struct engine *m, int level);
-/* Whether both clusters can exchange the progress of jobs, schedules and keys. */
-bool mirror_copies_all(const struct engine *m);
-void mirror_warn_of_versions(const struct engine *m);
 /* Whether the state of @p, which may be NULL, is being copied, or with --check compared. */
 bool pair_is_synced(const struct pair *p);
 void pair_set_difference(struct pair *p, const char *name);

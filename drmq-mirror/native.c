@@ -51,7 +51,7 @@ struct native {
         struct map partitions;
         struct source_batch *batches;
         size_t n_batches_allocated;
-        bool has_mirror_read, with_progress;
+        bool with_progress;
 };
 
 static struct native *native_from(const struct source *s) {
@@ -381,8 +381,7 @@ static unsigned shard_depth(const struct native_shard *shard, const struct call 
         if (c->body.size < SOURCE_PARTITION_BYTES / 2 ||
             (shard->n_fetches > 0 && shard->depth == 0) ||
             session_round_trip_usec(c->session) < DISTANT_USEC ||
-            shard->native->partitions.n_nodes > CHAIN_PARTITIONS_MAX ||
-            roster_feature_level(shard->native->client->roster) < ROSTER_LEVEL_CHAINS)
+            shard->native->partitions.n_nodes > CHAIN_PARTITIONS_MAX)
                 return 0;
         return (unsigned) MIN(MAX(CHAIN_BYTES / c->body.size, (size_t) 1), (size_t) CHAIN_MAX);
 }
@@ -564,7 +563,6 @@ static int refresh_topics(struct source *s) {
                         sizeof(s->cluster_id),
                         "%s",
                         roster_cluster_id(native_roster(s)) ?: "");
-        native_from(s)->has_mirror_read = m->feature_level >= FEATURE_LEVEL_MIRRORS;
         s->unselected = (struct name_list){};
         for (size_t i = 0; i < m->n_topic; i++)
                 if (m->topic[i]->n_partition > 0 && take_topic(s, m->topic[i]) < 0)
@@ -576,7 +574,7 @@ static int refresh_topics(struct source *s) {
 
 /* ---- Offsets ---- */
 
-/* Requests three offsets for each partition, in a way that every release understands. */
+/* Requests three offsets for each partition. */
 static int read_offsets(struct source *s, struct native_partition **all, size_t n, void *userdata) {
         _cleanup_(mem_freep) Drmq__Proto__OffsetQuery *queries =
                 new (Drmq__Proto__OffsetQuery, 3 * n);
@@ -662,53 +660,9 @@ static int read_groups(struct source *s, struct native_partition **all, size_t n
         return r;
 }
 
-/* Lists the lease groups or the committed offsets of a released cluster, which reports only one offset for each. */
-static int
-list_released(struct source *s, uint64_t shard, bool positions, native_groups_t on_groups) {
-        Drmq__Proto__GroupsRequest q = DRMQ__PROTO__GROUPS_REQUEST__INIT;
-        Drmq__Proto__MirrorPartition one = DRMQ__PROTO__MIRROR_PARTITION__INIT;
-        Drmq__Proto__MirrorGroup group = DRMQ__PROTO__MIRROR_GROUP__INIT, *pointer = &group;
-        char from_group[TOPIC_NAME_MAX + 1] = "";
-        int r;
-
-        q.shard = shard;
-        q.positions = positions;
-        q.from_group = from_group;
-        group.has_leases = !positions;
-        one.group = &pointer;
-        do {
-                _cleanup_(message_freep) Drmq__Proto__GroupsResponse *m = NULL;
-
-                r = native_call(s, shard, FRAME_GROUPS, &q, &m);
-                for (size_t i = 0; r >= 0 && i < (positions ? m->n_position : m->n_group); i++) {
-                        one.n_group = 1;
-                        one.partition_id = positions ? m->position[i]->partition_id
-                                                     : m->group[i]->partition_id;
-                        group.name = positions ? m->position[i]->group : m->group[i]->group;
-                        group.offset =
-                                positions ? m->position[i]->offset : m->group[i]->first_offset;
-                        r = report_groups(s, on_groups, &one);
-                }
-                if (r < 0)
-                        return r;
-                q.from_group_id = m->next_group_id;
-                q.from_partition_id = m->next_partition_id;
-                (void) snprintf(from_group, sizeof(from_group), "%s", m->next_group);
-        } while (q.from_group_id != 0 || q.from_partition_id != 0);
-        return 0;
-}
-
 int native_list_groups(struct source *s, bool with_progress, native_groups_t on_groups) {
-        int r = 0;
-
         native_from(s)->with_progress = with_progress;
-        if (native_from(s)->has_mirror_read)
-                return native_visit(s, /* selects= */ NULL, read_groups, (void *) &on_groups);
-        LIST_FOREACH(&native_from(s)->shards, shard, struct native_shard, link) {
-                r = r ?: list_released(s, shard->number, /* positions= */ false, on_groups);
-                r = r ?: list_released(s, shard->number, /* positions= */ true, on_groups);
-        }
-        return r;
+        return native_visit(s, /* selects= */ NULL, read_groups, (void *) &on_groups);
 }
 
 static void native_free(struct source *s) {

@@ -178,11 +178,6 @@ static int list_mirrors(struct engine *m) {
                 const int r =
                         native_call(m->target, ROSTER_SHARD_METADATA, FRAME_MIRRORS, &q, &response);
 
-                if (r == -EOPNOTSUPP)
-                        return source_set_error(
-                                m->target,
-                                r,
-                                "its version cannot hold mirrored topics; upgrade all its nodes");
                 if (r < 0)
                         return r;
                 topics_take_states(m, response);
@@ -529,7 +524,7 @@ static int is_reverse_mirror(struct mirrored *t) {
         char *name = t->name;
         int r;
 
-        if (!m->is_native || roster_feature_level(native_roster(m->source)) < FEATURE_LEVEL_MIRRORS)
+        if (!m->is_native)
                 return 0;
         q.topic = &name;
         q.n_topic = 1;
@@ -637,8 +632,7 @@ static bool needs_id(const struct mirrored *t) {
         PAIRS_FOREACH(t, p)
         if (p->state != PAIR_COPYING)
                 return false;
-        return t->phase == TOPIC_ACTIVE && t->lacks_id && t->source->id[0] &&
-               roster_feature_level(native_roster(t->mirror->target)) >= FEATURE_LEVEL_STANDBY;
+        return t->phase == TOPIC_ACTIVE && t->lacks_id && t->source->id[0];
 }
 
 static Drmq__Proto__MirrorAction next_action(const struct mirrored *t) {

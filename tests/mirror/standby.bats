@@ -142,23 +142,7 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         is_copied
 }
 
-@test "a target without declared groups keeps the jobs of workers that have not joined" {
-        local B=unix:$BATS_FILE_TMPDIR/old/socket
-
-        rm -rf "$(drmqd_dir old)"
-        start_drmqd_as old --set cluster.feature_level=12 --set groups.join_grace=off
-        a drmqctl topics create "$topic" --partitions 1 --cleanup acked --group billing
-        a drmq-send "$topic" 1 2 3
-        a drmq-recv "$topic" -g audit -e
-        mirror --promote
-        expect 0
-        mirror --check
-        expect 0
-        b drmqctl groups describe billing --json | jq -e '.lag == 3'
-        [ "$(b drmq-recv "$topic" -g billing -e | xargs)" = '1 2 3' ]
-}
-
-@test "a released broker can be the source, and the target if it knows mirrors" {
+@test "a released broker can be the source and the target" {
         local release old=unix:$BATS_FILE_TMPDIR/old/socket
 
         for release in ${DRMQ_RELEASES:?is set by make check-mirror}; do
@@ -170,42 +154,15 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
                 A=$old a drmq-recv "$topic" --single -g reader -n 2
                 A=$old mirror -e
                 expect 0
-                [[ $topic =~ ^(d81e1626|c129406b|a4424656|9354c140|5542c23f)$ ]] || says "Schedules, .* are not copied until"
                 A=$old is_copied
                 [ "$(b drmq-recv "$topic" -g workers -n 1)" = 2 ]
                 [ "$(b drmq-recv "$topic" --single -g reader -e)" = 3 ]
-                B=$old topic=jobs mirror -e
-                if B=$old b drmqctl mirrors list; then
-                        expect 0
-                        B=$old is_copied jobs
-                else
-                        expect 1
-                        says 'cannot hold mirrored topics'
-                fi
+                a drmq-send "$topic-back" 4 5
+                B=$old topic=$topic-back mirror -e
+                expect 0
+                B=$old is_copied "$topic-back"
                 stop_drmqd old
         done
-}
-
-@test "fair turns do not keep an older standby from being promoted, but a queue's limit does" {
-        local B=unix:$BATS_FILE_TMPDIR/old/socket
-
-        rm -rf "$(drmqd_dir old)"
-        start_drmqd_as old --set cluster.feature_level=11
-        a drmq-send "$topic" 1 2
-        a drmq-recv "$topic" -g turns -n 1 --take 1 --fair
-        a drmqctl groups alter turns --tries 9
-        a drmqctl groups alter turns --queue "$topic" --fair --concurrency 2
-        mirror --promote
-        expect 7
-        says "settings of group turns/$topic cannot be copied"
-        a drmqctl groups alter turns --queue "$topic" --concurrency default
-        mirror --promote
-        expect 0
-        says "group turns/$topic do not take turns"
-        mirror --check
-        expect 0
-        b drmqctl groups describe turns --json | jq -e .settings | grep -w 9
-        [ "$(b drmq-recv "$topic" -g turns -e)" = 2 ]
 }
 
 @test "a running mirror follows splits of the source and of the target" {
