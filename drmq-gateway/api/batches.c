@@ -8,6 +8,8 @@
 #include <stdio.h>
 
 #include "api/jobs/batches.h"
+#include "api/jobs/results.h"
+#include "api/topics.h"
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "base/text/job-step.h"
@@ -16,7 +18,6 @@
 #include "drmq-gateway/api/results.h"
 #include "drmq-gateway/api/scan.h"
 #include "drmq-gateway/server/areas.h"
-#include "drmq-gateway/steps/executor.h"
 
 #define WAIT_USEC_MAX USEC_PER_MINUTE
 #define PAGE_JOBS_MAX 1000u
@@ -32,6 +33,21 @@ int steps_fail(struct http_request *q, int error, const struct step_check *k, co
         (void) snprintf(
                 text, sizeof(text), "Cannot accept %s: %s. Nothing was done.", what, k->problem);
         return http_reply_problem(q, http_problem_of_errno(q, error, text));
+}
+
+/* Creates the queue if it is missing. Returns its number of partitions, or an error of libdrmq. */
+static int queue_ensure(drmq_client *c, const char *topic) {
+        static const struct drmq_topic_setting acked = { DRMQ_SETTING_CLEANUP, DRMQ_CLEANUP_ACKED };
+        struct drmq_topic_info *t;
+        int r, result;
+
+        client_forget(c);
+        r = client_find_topic(c, topic, &t);
+        if (r != -ENOENT)
+                return r < 0 ? r : (int) t->n_partitions;
+        r = drmq_topics_create_configured(
+                c, &topic, 1, 1, /* if_missing= */ true, NULL, &acked, 1, &result);
+        return r < 0 ? r : 1;
 }
 
 int steps_create_queues(drmq_client *c, const struct step_topics *topics) {
@@ -73,11 +89,6 @@ int batch_check_follow_up(struct http_request *q, drmq_client *c, const json_t *
 }
 
 /* ---- Sending ---- */
-
-static void wake_executors(struct http_request *q) {
-        if (q->status == 200)
-                executors_wake(q->topic);
-}
 
 static int store_part(struct http_request *q, drmq_client *c) {
         const json_t *jobs = json_object_get(q->json, "jobs");
@@ -187,7 +198,6 @@ static int start_storing(struct http_request *q, const char *fields, http_work_t
         if (http_check_quota(q, DRMQ_QUOTA_PRODUCE) < 0 || http_query_allow(q, "") < 0 ||
             http_json_large(q, fields) < 0)
                 return -EINVAL;
-        q->on_free = wake_executors;
         return http_work(q, work);
 }
 
@@ -209,12 +219,35 @@ static int fail_unknown(struct http_request *q) {
                          http_param(q, "batch"));
 }
 
-/* Returns RESULT_PENDING or RESULT_DONE, and the text as step_look_up() does. */
-static int look_up(struct http_request *q, drmq_client *c, const char *id, char **ret_text) {
-        struct job_query place;
-        const int r =
-                place_parse(id, &place) ? step_look_up(c, q->topic, &place, ret_text) : -ERANGE;
+struct found {
+        int state;
+        char *text;
+};
 
+static bool on_step_found(_unused_ size_t i, const struct job_report *report, void *userdata) {
+        struct found *f = userdata;
+
+        f->state = (int) report->state;
+        f->text = report->state == RESULT_PENDING
+                          ? mem_strdup(report->last_error)
+                          : mem_asprintf("%.*s", (int) report->size, (const char *) report->value);
+        return true;
+}
+
+/* Returns RESULT_PENDING or RESULT_DONE. The caller frees @ret_text, which is the result of the step @id, or the memo of a
+ * pending one. */
+static int look_up(struct http_request *q, drmq_client *c, const char *id, char **ret_text) {
+        char name[STEP_NAME_SIZE];
+        struct job_query place;
+        struct found f = {};
+        int r;
+
+        if (!place_parse(id, &place))
+                return fail_unknown(q);
+        r = client_query_jobs(c, step_name(q->topic, name), NULL, &place, 1, on_step_found, &f);
+        *ret_text = f.text;
+        if (r >= 0)
+                r = f.text ? f.state : client_no_memory(c);
         return r > RESULT_DONE || r == -ERANGE || r == -ENOENT ? fail_unknown(q) : r;
 }
 
@@ -260,7 +293,7 @@ reply_running(struct http_request *q, drmq_client *c, const json_t *plan, const 
                         200,
                         plan_summary(plan, &counted, total - counted.done, /* has_ended= */ false));
 
-        /* A gateway counts the batch, or a new leader has yet to read it. */
+        /* A new leader has yet to read the batch. */
         memo_parse(reason, &counted);
         n = plan_list(plan, counted.done, /* as_ranges= */ true, ranges, ELEMENTSOF(ranges));
         r = client_query_jobs(c,
@@ -596,4 +629,4 @@ static const struct route routes[] = {
         {},
 };
 
-const struct area batches_area = { .routes = routes, .stop = executors_stop };
+const struct area batches_area = { .routes = routes };

@@ -21,11 +21,10 @@ struct listing {
 /* Takes @row. */
 static int append_row(json_t *list, json_t *row, const struct client_rates *rates) {
         /* clang-format off */
-        if (rates->is_known)
-                (void) json_object_update_new(row, json_pack("{sI sI sI}",
-                                "requests_rate", (json_int_t) rates->n_requests,
-                                "bytes_in_rate", (json_int_t) rates->received_bytes,
-                                "bytes_out_rate", (json_int_t) rates->sent_bytes));
+        (void) json_object_update_new(row, json_pack("{sI sI sI}",
+                        "requests_rate", (json_int_t) rates->n_requests,
+                        "bytes_in_rate", (json_int_t) rates->received_bytes,
+                        "bytes_out_rate", (json_int_t) rates->sent_bytes));
         /* clang-format on */
         return json_array_append_new(list, row);
 }

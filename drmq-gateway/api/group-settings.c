@@ -2,7 +2,6 @@
 
 /* The routes for the stored settings of a lease group. They run in the thread pool. */
 
-#include "api/denial.h"
 #include "api/groups/configured.h"
 #include "base/queue-scope.h"
 #include "cli/group-settings.h"
@@ -77,11 +76,9 @@ static int get_queue_settings(struct http_request *q, drmq_client *c) {
 
 static int get_settings(struct http_request *q, drmq_client *c) {
         struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
-        uint32_t concurrency, n_shards = 0;
-        const struct drmq_group_info *infos;
         json_auto_t *queues = json_array();
+        uint32_t concurrency;
         json_t *body;
-        size_t n;
         int r;
 
         if (http_query_allow(q, "") < 0)
@@ -90,12 +87,6 @@ static int get_settings(struct http_request *q, drmq_client *c) {
         if (r < 0)
                 return r;
         concurrency = settings[DRMQ_GROUP_CONCURRENCY].value % DRMQ_GROUP_OFF;
-        if (concurrency > 0) {
-                r = drmq_groups(c, q->group, /* with_members= */ false, &infos, &n);
-                if (r < 0 && r != -ENOENT)
-                        return r;
-                n_shards = r < 0 || client_has_exact_concurrency(c) ? 0 : group_n_shards(infos, n);
-        }
 
         r = client_configured_queues(c, q->group, add_queue, (void *) &queues);
         if (r < 0)
@@ -106,7 +97,7 @@ static int get_settings(struct http_request *q, drmq_client *c) {
                          "queues",
                          queues,
                          "effective_concurrency",
-                         concurrency > 0 ? json_integer(MAX(concurrency, n_shards)) : json_null());
+                         concurrency > 0 ? json_integer(concurrency) : json_null());
         return http_reply_json(q, 200, add_settings(body, settings, /* is_queue= */ false));
 }
 

@@ -420,8 +420,6 @@ static int describe_leases(drmq_client *c, const char *group, json_t *json) {
         int r;
 
         r = drmq_group_leases(c, group, LEASES_PER_PARTITION, &leases, &n);
-        if (r == -EOPNOTSUPP)
-                return json_object_set_new(json, "leases", json_null()) < 0 ? -ENOMEM : 0;
         for (size_t i = 0; r >= 0 && i < MIN(n, LEASES_MAX); i++) {
                 const struct drmq_lease_info *l = leases + i;
                 json_t *lease = json_pack(

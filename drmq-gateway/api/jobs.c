@@ -179,7 +179,7 @@ static int list_jobs(struct http_request *q, drmq_client *c) {
                             job_to_json(l.jobs + i, l.extras.jobs + i, l.state_name, l.state)) < 0)
                         return http_fail_errno(q, -ENOMEM, NULL);
         }
-        /* The list is complete without progress, which a node of an earlier release cannot report. */
+        /* The list is complete without progress, so an error is ignored. */
         if (n > 0 && l.state == DRMQ_JOB_RUNNING)
                 (void) client_query_jobs(c, q->topic, q->group, shown, n, set_progress, list);
         r = l.n == 0 && l.state == DRMQ_JOB_DEAD ? check_group(q, c) : 0;

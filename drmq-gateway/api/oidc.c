@@ -152,7 +152,7 @@ static int begin_session(struct http_request *q,
                                  502,
                                  "The identity provider has sent no token for the audience \"%s\".",
                                  provider->audience);
-        /* Older gateways cannot read a packed token, so a token is packed only if it must be. */
+        /* Each request has to unpack a packed token, so a token is packed only if it must be. */
         if (n_whole + strlen(refresh_token ?: "") > TOKENS_BYTES_MAX &&
             token_pack(token, packed, sizeof(packed)))
                 token = packed;

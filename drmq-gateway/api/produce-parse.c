@@ -89,7 +89,6 @@ static int add_labels(struct parser *s) {
         if (id)
                 p->ids[p->n_messages] = id;
         p->priorities[p->n_messages] = (uint8_t) s->message.priority;
-        p->priority_max = MAX(p->priority_max, s->message.priority);
         return 0;
 }
 

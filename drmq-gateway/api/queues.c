@@ -24,7 +24,6 @@
 #include "drmq-gateway/api/message.h"
 #include "drmq-gateway/api/returns.h"
 #include "drmq-gateway/server/server.h"
-#include "drmq-gateway/steps/executor.h"
 
 #define LEASE_MS_MIN (group_setting_defs[DRMQ_GROUP_LEASE].min)
 #define LEASE_MS_MAX (group_setting_defs[DRMQ_GROUP_LEASE].max)
@@ -197,16 +196,6 @@ static int parse_limits(struct http_request *q, struct queue_limits *ret) {
         return 0;
 }
 
-/* A node of an earlier release does not reject the limits. */
-static const char *warning_of_limits(struct http_request *q) {
-        struct queue_limits l;
-
-        return !client_has_queue_limits(client_of(q)) && parse_limits(q, &l) >= 0 &&
-                               (l.settings[0].value > 0 || l.settings[1].value > 0)
-                       ? QUEUE_SETTINGS_LEVEL_ERROR "."
-                       : NULL;
-}
-
 static int reply_empty(struct http_request *q) {
         return q->lacks_room ? http_fail_wait(q)
                              : http_reply_json(q, 200, json_pack("{s[]}", "messages"));
@@ -267,19 +256,19 @@ static void put_details(struct writer *w, const drmq_message *m, struct run_text
 
 static void put_warning(struct writer *w, struct http_request *q) {
         const uint64_t n = operation_n_missed(q->userdata);
-        const char *warning = executor_keep(q) ?: warning_of_limits(q);
         char text[TOPIC_NAME_MAX + 200];
 
-        if (n > 0)
-                (void) snprintf(
-                        text,
-                        sizeof(text),
-                        "Group %s has missed %" PRIu64
-                        " %s that the topic deleted before the group joined. To prevent this, create the topic with its workers' group.",
-                        q->group,
-                        n,
-                        n == 1 ? "message" : "messages");
-        put_notice(w, ",\"warning\":", n > 0 ? text : warning);
+        if (n == 0)
+                return;
+        (void) snprintf(
+                text,
+                sizeof(text),
+                "Group %s has missed %" PRIu64
+                " %s that the topic deleted before the group joined. To prevent this, create the topic with its workers' group.",
+                q->group,
+                n,
+                n == 1 ? "message" : "messages");
+        put_notice(w, ",\"warning\":", text);
 }
 
 static void on_received(void *userdata) {
@@ -413,7 +402,6 @@ static int receive(struct http_request *q) {
                 confirms_from = MIN(confirms_from, n_tries);
 
         wait_usec = http_limit_wait(q, wait_usec);
-        (void) executor_keep(q);
         r = operation_receive(http_receive_client(q),
                               acks.receipts,
                               runs,
@@ -598,8 +586,6 @@ static void chain_free(struct http_request *q) {
         for (size_t i = 0; i < x->leases.n; i++)
                 mem_free(x->steps[i]);
         mem_free(x);
-        if (q->status == 200 || q->status == 409)
-                executors_wake(q->topic);
 }
 
 static int store_chain(struct http_request *q, drmq_client *c) {
@@ -619,8 +605,6 @@ static int store_chain(struct http_request *q, drmq_client *c) {
                 r = json_is_null(item) ? 0 : step_from_follow_ups(&k, item, x->steps + i);
                 if (r < 0)
                         return steps_fail(q, r, &k, "the follow-ups");
-                if (k.replaces && (r = client_check_replace(c)) < 0)
-                        return r;
         }
         r = steps_create_queues(c, &x->topics);
         for (size_t i = 0; r >= 0 && i < x->leases.n; i++) {
@@ -663,7 +647,6 @@ start_chain(struct http_request *q, const struct leases *l, const struct job_res
                 memcpy(x->results, results, l->n * sizeof(*results));
         q->userdata = x;
         q->on_free = chain_free;
-        (void) executor_keep(q);
         return http_work(q, store_chain);
 }
 

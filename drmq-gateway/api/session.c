@@ -96,10 +96,7 @@ static int list_rules(drmq_client *c, const struct drmq_caller_info *caller, jso
 }
 
 static int get_session(struct http_request *q, drmq_client *c) {
-        static const struct drmq_caller_info older_node = { .name = "anonymous",
-                                                            .role = DRMQ_ROLE_ADMIN,
-                                                            .anonymous = "admin" };
-        const struct drmq_caller_info *caller = &older_node;
+        const struct drmq_caller_info *caller;
         const struct drmq_node_info *node;
         json_auto_t *session = NULL;
         usec_t end_usec;
@@ -107,7 +104,7 @@ static int get_session(struct http_request *q, drmq_client *c) {
 
         r = drmq_caller(c, &caller);
         end_usec = client_token_end_usec(c);
-        if (r < 0 && r != -EOPNOTSUPP)
+        if (r < 0)
                 return r;
         session = json_pack("{ss ss ss sb sb s[]}",
                             "user",

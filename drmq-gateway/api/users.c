@@ -87,29 +87,6 @@ static int add_user(struct http_request *q, drmq_client *c) {
         return http_reply_done(q, drmq_user_add(c, http_param(q, "user"), password, role));
 }
 
-/* An older node needs a request for each part, in an order in which only the first can be denied. A caller that changes
- * itself begins with the quotas, because a new role can end its rights, and a new password ends its connections. */
-static int alter_user(struct http_request *q, drmq_client *c, const struct user_change *u) {
-        const char *user = http_param(q, "user");
-        const bool is_own = streq(user, backend_of(q)->name);
-        const bool has_password = backend_of(q)->credential.kind == CREDENTIAL_PASSWORD;
-        const bool may_need_no_admin =
-                is_own && has_password && !u->sets_role && u->sets_password && u->quotas;
-        const int r = client_user_alter(c, user, u);
-
-        if (r != -EOPNOTSUPP && !(r == -EPERM && may_need_no_admin))
-                return http_reply_done(q, r);
-        if (is_own && !has_password && u->sets_password && u->sets_role &&
-            u->role != DRMQ_ROLE_ADMIN)
-                return http_fail(
-                        q,
-                        403,
-                        "With a token, only an administrator may change a password. Change "
-                        "your password first, and then your role.");
-        return http_reply_done(
-                q, client_user_alter_in_parts(c, user, u, /* quotas_are_first= */ is_own));
-}
-
 static int change_user(struct http_request *q, drmq_client *c) {
         uint64_t limits[ELEMENTSOF(quotas)] = {};
         struct user_change u = { .limits = limits };
@@ -130,7 +107,7 @@ static int change_user(struct http_request *q, drmq_client *c) {
                 if (json_object_get(q->json, quotas[i]))
                         u.quotas |= 1u << i;
         }
-        return alter_user(q, c, &u);
+        return http_reply_done(q, client_user_alter(c, http_param(q, "user"), &u));
 }
 
 static int remove_user(struct http_request *q, drmq_client *c) {

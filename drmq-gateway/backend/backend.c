@@ -115,7 +115,8 @@ static int join_loop(struct backend *b) {
         return 0;
 }
 
-int backend_connect(struct backend *b, drmq_client **ret) {
+/* Creates another non-blocking client on the event loop. */
+static int backend_connect(struct backend *b, drmq_client **ret) {
         _cleanup_(drmq_client_freep) drmq_client *c = NULL;
         int r;
 
@@ -464,7 +465,7 @@ int http_check_quota(struct http_request *q, enum drmq_quota quota) {
 
 void backend_release(struct http_request *q) {
         backlog_release(q);
-        if (q->is_receive && q->client && client_ends_receives(q->client->client))
+        if (q->is_receive && q->client)
                 q->client->n_uses--;
         q->client = release_client(q->backend, q->client);
         q->backend = backend_unref(q->backend);

@@ -62,8 +62,6 @@ struct backend *backend_unref(struct backend *b);
 void backend_make_room(const struct backend *b);
 /* Later requests get a new backend. May free @b. */
 void backend_uncache(struct backend *b);
-/* Creates another non-blocking client on the event loop. */
-int backend_connect(struct backend *b, drmq_client **ret);
 /* Runs @j with a client of @b, which the caller keeps referenced until then. Returns 0, or -EBUSY. */
 int backend_submit(struct backend *b, struct job *j);
 /* Runs @j with a new client of @b, in the pool for logins. Returns 0, or -EBUSY. */

@@ -36,7 +36,6 @@ struct produce {
         const char **ids;            /* NULL if the messages have none */
         char *kept_names, *line_ids; /* of an ingest request; headers and ids point into them */
         size_t n_priorities_allocated, n_ids_allocated;
-        unsigned priority_max;
         size_t n_messages, n_messages_allocated, n_headers, n_headers_allocated;
 
         int error; /* the first one */

@@ -83,13 +83,11 @@ static uint32_t on_partition(void *userdata,
 }
 
 /* Sets o->n_partitions. The producer reveals the number only to a partition callback; ours returns a
- * partition that does not exist, so nothing is sent. Returns -EAGAIN while the topic is looked up,
- * and -EOPNOTSUPP if the cluster would ignore the priorities. */
+ * partition that does not exist, so nothing is sent. Returns -EAGAIN while the topic is looked up. */
 static int count_partitions(struct outlet *o, const struct produce *p) {
         const char *topic = p->request->topic;
         int r;
 
-        (void) drmq_producer_set_priority(o->producer, p->priority_max);
         producer_set_needs_topic(o->producer, p->needs_topic);
 
         o->n_partitions = 0;

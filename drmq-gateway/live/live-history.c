@@ -137,7 +137,7 @@ static int get_history(struct http_request *q, drmq_client *c) {
 
                 if (live_number(node, "id") != own)
                         add_other_node(q, sum, topic, node);
-                else if ((r = add_node(sum, c, topic, node)) < 0 && r != -EOPNOTSUPP)
+                else if ((r = add_node(sum, c, topic, node)) < 0)
                         return r;
         }
         for (int64_t i = 0; i < POINTS; i++)

@@ -38,8 +38,8 @@ struct gateway {
         struct list watched; /* requests that called http_watch() */
         uint64_t n_connections, n_requests;
         uint64_t n_waiting, n_turned_away; /* long polls and streams; see http_limit_wait() */
-        uint64_t n_executors; /* like requests, they finish their work before the gateway exits */
-        uint64_t n_returns;   /* likewise; see api/returns.h */
+        uint64_t
+                n_returns; /* like requests, they finish before the gateway exits; see api/returns.h */
         _Atomic uint64_t n_buffered; /* bytes that count against config.max_memory */
 
         uint64_t responses[600]; /* by HTTP status */

@@ -208,8 +208,7 @@ static int server_run(struct server *s) {
         /* Those that become due again wait for the next event. */
         for (struct daemon *d = NULL; d != last && (d = list_pop(&s->due, struct daemon, in_due));)
                 daemon_run(d);
-        if (g->is_stopping && g->n_requests == 0 && g->n_executors == 0 && g->n_returns == 0 &&
-            !awaits_request(s))
+        if (g->is_stopping && g->n_requests == 0 && g->n_returns == 0 && !awaits_request(s))
                 return sd_event_exit(g->event, 0);
         return 0;
 }

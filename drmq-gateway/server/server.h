@@ -16,7 +16,7 @@ struct server *server_free(struct server *s);
 
 /* Takes a listening socket, also on failure. */
 int server_listen(struct server *s, int fd);
-/* Stops accepting and ends the long polls. The event loop exits after the last request, executor and return. */
+/* Stops accepting and ends the long polls. The event loop exits after the last request and return. */
 void server_stop(struct server *s);
 /* Makes libmicrohttpd run soon. Call it after MHD_upgrade_action(). */
 void server_kick(struct server *s);

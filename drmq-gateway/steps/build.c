@@ -77,10 +77,6 @@ int step_from_follow_ups(struct step_check *k, const json_t *item, char **ret_te
                 if (!json_object_get(sends, topic))
                         (void) json_object_set_new(
                                 sends, topic, json_array()); /* the append notices a failure */
-                if (!step_job_replaces(job)) { /* earlier releases reject these fields */
-                        (void) json_object_del(copy, "replace");
-                        (void) json_object_del(copy, "max_wait_ms");
-                }
                 if (json_object_del(copy, "topic") < 0 ||
                     json_array_append(json_object_get(sends, topic), copy) < 0)
                         return step_reject(k, -ENOMEM, "the gateway is out of memory");

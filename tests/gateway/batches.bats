@@ -25,6 +25,11 @@ own_node() { # [OPTION]...
         DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
         start_gateway_as other
 }
+golden_node() { # FIXTURE
+        mkdir "$(drmqd_dir "$topic")"
+        tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../golden/$1/stopped.tar.gz"
+        as_of "$(drmqd_dir "$topic")" own_node
+}
 
 receive() { # [CURL OPTION]...
         http POST "$queue/receive" -d "{\"wait_ms\":30000,\"lease_ms\":${lease_ms:-600000},\"max_messages\":${max:-1}}" "$@"
@@ -158,23 +163,13 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
         problem 404
 }
 
-@test "at feature level 10, a follow-up that cannot be delivered is reported, and another gateway delivers it later" {
-        own_node --set cluster.feature_level=10
-        drmqctl topics create "$next" --partitions 1 --max-message-bytes 1K
-        drmq-send "$topic" job
-        receive
-        big=$(printf '%02000d' 0)
-        settle ack "\"follow_ups\":[{\"jobs\":[{\"topic\":\"$next\",\"value\":\"$big\"},{\"topic\":\"$next.ok\",\"value\":\"a\"}]}]"
-        replies 200
-        wait_until poll_says '.warning // "" | test("Follow-up jobs")'
-        holds "$next.ok" a
-        stop_gateway other
-        drmqctl topics alter "$next" --max-message-bytes 1M
-        start_gateway_as other
-        poll_says '.messages == []'
-        wait_until holds "drmq-steps.$topic" ''
-        holds "$next" "$big"
-        holds "$next.ok" a
+@test "the leader sends the rest of the follow-ups that a gateway has begun" {
+        golden_node gateway-steps
+        topic=chain wait_until is_stuck small
+        drmqctl topics alter small --max-message-bytes 1M
+        wait_until holds drmq-steps.chain ''
+        holds small "$(printf '%02000d' 0)"
+        holds sent a
 }
 
 @test "a result of 1 MiB fits into an acknowledgement, however it is escaped" {
@@ -512,64 +507,39 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
 }
 
 @test "the leader takes over what gateways have begun, but no step that a denied user could have forged" {
-        own_node --set cluster.feature_level=10
-        drmqctl topics create "$topic" secret --partitions 1
-        post_batch "{\"jobs\":[{\"value\":\"a\"},{\"value\":\"b\"}],$(callbacks)}"
-        batch=$(jq -r .batch "$reply")
-        add_user worker
-        drmqctl acl allow worker read,write --topic "$topic" --group g
-        drmqctl acl allow worker write --topic "$next"
-        receive -u 'worker:the secret of worker'
-        succeed A
-        wait_until batch_is '.succeeded == 1'
-        stop_gateway other
-        drmq-send "drmq-steps.$topic" -H drmq-result-group=drmq-steps.g -H 'drmq-step-topics=secret ' -H drmq-step-owner=3:root \
-                '{"id":"x","sends":{"secret":[{"value":"forged"}]}}'
-        add_user mallory
-        drmqctl acl allow mallory write --topic '*'
-        drmqctl acl add mallory deny write --topic secret
-        stop_drmqd "$topic"
-        own_node
-        wait_until is_stuck 'mallory could have forged it'
+        golden_node gateway-steps
+        queue=/consumer-groups/g/topics/jobs
+        topic="jobs" wait_until is_stuck 'mallory could have forged it'
         receive
         succeed B
-        wait_until holds "$next" 'then'
-        batch_is '.state == "succeeded" and .succeeded == 2'
-        holds "$topic" 'a b'
+        wait_until holds next 'then'
+        topic=jobs batch=0:0 wait_until batch_is '.state == "succeeded" and .succeeded == 2'
+        holds jobs 'a b'
         holds secret ''
 
-        step=$(drmqctl batches list --json | jq -r .step)
-        http POST "/topics/$topic/steps/$step/approve" -u 'mallory:the secret of mallory'
+        step=$(drmqctl batches list jobs --json | jq -r .step)
+        http POST "/topics/jobs/steps/$step/approve" -u 'mallory:the secret of mallory'
         problem 403
-        http POST "/topics/$topic/steps/0:999/approve"
+        http POST /topics/jobs/steps/0:999/approve
         problem 404
-        http POST "/topics/$topic/steps/first/approve"
+        http POST /topics/jobs/steps/first/approve
         problem 400
-        run drmqctl batches approve "$topic" first
+        run drmqctl batches approve jobs first
         expect 2
-        http POST "/topics/$topic/steps/$step/approve"
+        http POST "/topics/jobs/steps/$step/approve"
         replies 200
         wait_until holds secret forged
 }
 
 @test "an administrator approves a callback that an unrelated user holds back after the upgrade" {
-        own_node --set cluster.feature_level=10
-        drmqctl topics create "$topic" "$next" --partitions 1
-        post_batch "{\"jobs\":[{\"value\":\"a\"}],$(callbacks)}"
+        golden_node gateway-steps
+        queue=/consumer-groups/g/topics/held
+        wait_until grep 'will be held if they send to a topic that user mallory may not write to' "$(drmqd_dir "$topic")/log"
+        topic=held wait_until is_stuck 'mallory could have forged it'
         receive
-        add_user other
-        drmqctl acl allow other write --topic '*'
-        [[ $(drmqctl status --json) != *steps-forgeable* ]]
-        drmqctl acl add other deny write --topic "$next"
-        [[ $(drmqctl status --json) == *steps-forgeable* ]]
-        stop_gateway other
-        stop_drmqd "$topic"
-        own_node
-        wait_until grep 'will be held if they send to a topic that user other may not write to' "$(drmqd_dir "$topic")/log"
-        wait_until is_stuck 'other could have forged it'
         succeed A
-        drmqctl batches approve "$topic" "$(drmqctl batches list --json | jq -r .step)"
-        wait_until holds "$next" 'then'
+        drmqctl batches approve held "$(drmqctl batches list held --json | jq -r .step)"
+        wait_until holds secret 'then'
 }
 
 forge() { # USER OWNER TARGET VALUE
@@ -739,18 +709,6 @@ n_stuck_is() { [ "$(is_stuck "$2" | wc -l)" = "$1" ]; } # NUMBER PROBLEM
         [ "$(all_of jobs | grep -c 'first\|again')" = 1 ]
 }
 
-@test "below feature level 10, follow-ups and batches are rejected and change nothing" {
-        own_node --set cluster.feature_level=9
-        drmq-send "$topic" job
-        receive
-        settle ack "\"follow_ups\":[{\"jobs\":[{\"topic\":\"$topic\",\"value\":\"a\"}]}]"
-        problem 501 'level 10'
-        post_batch '{}'
-        problem 501 'level 10'
-        state 0
-        replies 200 '.status == "running"'
-}
-
 @test "the tally and the receipts of the golden fixture are read" {
         mkdir "$(drmqd_dir "$topic")"
         tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../golden/tallies/stopped.tar.gz"
@@ -773,9 +731,7 @@ n_stuck_is() { [ "$(is_stuck "$2" | wc -l)" = "$1" ]; } # NUMBER PROBLEM
 }
 
 @test "the steps of the golden fixture are carried on, across shards" {
-        mkdir "$(drmqd_dir "$topic")"
-        tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../golden/steps/stopped.tar.gz"
-        as_of "$(drmqd_dir "$topic")" own_node
+        golden_node steps
         queue=/consumer-groups/g/topics/jobs
         for value in a b; do
                 receive

@@ -19,8 +19,6 @@ setup_file() {
 teardown_file() {
         stop_gateway one
         stop_gateway two
-        stop_gateway old
-        [ ! -e "$(drmqd_dir level5)/pid" ] || stop_drmqd level5
         cluster_teardown
 }
 
@@ -87,20 +85,6 @@ stored() { drmq-recv "$topic" -e | sort -n; }
         [ "$(sort -u one? two? | wc -l)" = 1 ]
         diff <(jq -c '.results[] | [.partition, .offset]' one1) \
                 <(drmq-recv "$topic" -e --json | jq -sc 'sort_by(.value | tonumber)[] | [.partition, .offset]')
-}
-
-@test "a node below feature level 6 rejects keys and leases" {
-        start_drmqd_as level5 --set cluster.feature_level=5
-        DRMQ_BROKERS=unix:$(drmqd_dir level5)/socket
-        export DRMQ_BROKERS
-        start_gateway_as old
-        send k '{"value":"1"}'
-        problem 403 'feature level 6'
-        prints_nothing stored
-        drmq-send "$topic" 2
-        http POST "/consumer-groups/g/topics/$topic/receive" -d '{"wait_ms":30000}'
-        problem 403 'feature level 6'
-        [ "$(drmq-recv "$topic" -g g -n 1)" = 2 ]
 }
 
 @test "keys survive a killed leader" {

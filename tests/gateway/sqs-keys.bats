@@ -154,14 +154,6 @@ with_token() { drmqctl --token-file <(echo "$1") "${@:2}"; }
         run ! with_token "$day_login" whoami
 }
 
-@test "keys need feature level 9" {
-        start_drmqd_as held --set cluster.feature_level=8
-        drmqctl -b "unix:$(drmqd_dir held)/socket" users add ann --no-password
-        run drmqctl -b "unix:$(drmqd_dir held)/socket" keys create ann
-        stop_drmqd held
-        [[ $status != 0 && $output == *'needs feature level 9'* ]]
-}
-
 @test "the keys in the golden checkpoint and log still sign" {
         local fixture=$BATS_TEST_DIRNAME/../golden/access-keys
 

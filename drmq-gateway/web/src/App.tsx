@@ -5,10 +5,8 @@ import { Empty } from "./components/Empty";
 import { OpenAccessBanner } from "./components/OpenAccessBanner";
 import { QuorumBanner } from "./components/QuorumBanner";
 import { ReadOnlyBanner } from "./components/ReadOnlyBanner";
-import { Redirect } from "./components/Redirect";
 import { PAGES, Sidebar } from "./components/Sidebar";
 import { useRoute } from "./hooks";
-import { movedLink } from "./jobs/links";
 import { AccessPage } from "./pages/AccessPage";
 import { BatchPage } from "./pages/BatchPage";
 import { ClusterPage } from "./pages/ClusterPage";
@@ -34,9 +32,6 @@ function jobsPageFor(view: string | undefined, topic: string | undefined, item: 
 }
 
 function pageFor(page: string, name: string | undefined, tab: string | undefined, item: string | undefined) {
-  const moved = movedLink(page, name, tab);
-
-  if (moved) return <Redirect to={moved} />;
   switch (page) {
     case "":
       return <OverviewPage />;

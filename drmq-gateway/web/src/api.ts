@@ -138,7 +138,7 @@ export type GroupRow = Responses["listGroups"]["groups"][number];
 /** Only a work queue has the optional fields. */
 export type GroupPartition = Group["partitions"][number];
 export type Member = Group["members"][number];
-export type Lease = NonNullable<Group["leases"]>[number];
+export type Lease = Group["leases"][number];
 export type Group = Responses["describeGroup"];
 
 /** The internal group that keeps track of retried and deleted dead letters. */

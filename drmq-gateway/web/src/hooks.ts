@@ -18,7 +18,7 @@ export function useRoute(): string[] {
   }
 }
 
-export const parameters = () => new URLSearchParams(location.hash.split("?")[1]);
+const parameters = () => new URLSearchParams(location.hash.split("?")[1]);
 
 /** State that is kept in the address, so that Back, a reload and a link restore it. "" stands for no value. */
 export function useParameter(name: string): [string, (value: string) => void] {

@@ -59,7 +59,7 @@ await scenario("groups", async (page) => {
 
   // Of the group's topics, the page opens one that has dead letters.
   await shell("drmqctl topics create another; drmq-recv another -g workers -e");
-  await page.goto(`${process.env.url}/#/groups/workers/dead-letters`);
+  await page.goto(`${process.env.url}/#/jobs/list?group=workers&state=dead`);
   await shows(letters, /Dead 1.*poison/s);
   await page.goBack();
 

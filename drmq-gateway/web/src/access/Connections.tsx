@@ -7,9 +7,9 @@ import { byteRate, count, duration, plural, rate } from "../format";
 import { usePoll } from "../hooks";
 
 const RATES: Column<Connection | UserTraffic>[] = [
-  { title: "Requests", cell: (c) => rate(c.requests_rate), sort: (c) => c.requests_rate ?? 0, isNumber: true },
-  { title: "In", cell: (c) => byteRate(c.bytes_in_rate), sort: (c) => c.bytes_in_rate ?? 0, isNumber: true },
-  { title: "Out", cell: (c) => byteRate(c.bytes_out_rate), sort: (c) => c.bytes_out_rate ?? 0, isNumber: true },
+  { title: "Requests", cell: (c) => rate(c.requests_rate), sort: (c) => c.requests_rate, isNumber: true },
+  { title: "In", cell: (c) => byteRate(c.bytes_in_rate), sort: (c) => c.bytes_in_rate, isNumber: true },
+  { title: "Out", cell: (c) => byteRate(c.bytes_out_rate), sort: (c) => c.bytes_out_rate, isNumber: true },
 ];
 
 const USER_COLUMNS: Column<UserTraffic>[] = [

@@ -15,9 +15,9 @@ export function LeaseTable({ group, onExplain }: { group: Group; onExplain: (lea
   return (
     <Table
       label="Active leases"
-      rows={group.leases ?? []}
+      rows={group.leases}
       rowKey={(lease) => `${lease.topic}/${lease.partition}/${lease.first_offset}`}
-      empty={<Empty icon="clock" title={group.leases ? "No member holds a message" : "The brokers are too old to list leases"} />}
+      empty={<Empty icon="clock" title="No member holds a message" />}
       columns={[
         { title: "Topic", cell: (lease) => lease.topic },
         { title: "Partition", cell: (lease) => lease.partition, isNumber: true, width: "90px" },
