@@ -14,6 +14,7 @@
 
 #include "base/alloc.h"
 #include "base/bytes.h"
+#include "base/feature-level.h"
 
 /* Who has no session looks again this often, though he is told. */
 #define LOOK_USEC USEC_PER_SEC
@@ -160,22 +161,44 @@ static void call_retry_later(struct call *c, int error) {
                 call_end(c, -ENOMEM, "out of memory", /* answer= */ NULL);
 }
 
+static int call_ask_level(struct call *c, struct session *s) {
+        Drmq__Proto__MetadataRequest q = DRMQ__PROTO__METADATA_REQUEST__INIT;
+        uint8_t header[8];
+
+        q.current = c->level_check == CALL_LEVEL_CONFIRM;
+        return session_send(s,
+                            &c->request,
+                            FRAME_METADATA,
+                            /* flags= */ 0,
+                            header,
+                            protobuf_c_message_pack(&q.base, header),
+                            NULL,
+                            0,
+                            NULL,
+                            0);
+}
+
 /* There is a session for it. Return: 0; what session_send() says. */
 static int call_send_to(struct call *c, struct session *s) {
         int r;
 
         c->look_usec = 0;
         c->session = s;
-        r = session_send(s,
-                         &c->request,
-                         c->type,
-                         /* flags= */ 0,
-                         c->header,
-                         c->header_bytes,
-                         c->sent_table.data,
-                         c->sent_table.size,
-                         &c->sent_body,
-                         c->sent_body.size > 0);
+        c->asks_level = c->level_check != CALL_LEVEL_SKIP &&
+                        roster_feature_level(c->roster) < FEATURE_LEVEL_FLOOR;
+        if (c->asks_level)
+                r = call_ask_level(c, s);
+        else
+                r = session_send(s,
+                                 &c->request,
+                                 c->type,
+                                 /* flags= */ 0,
+                                 c->header,
+                                 c->header_bytes,
+                                 c->sent_table.data,
+                                 c->sent_table.size,
+                                 &c->sent_body,
+                                 c->sent_body.size > 0);
         if (r < 0 || c->target == ROSTER_HERE || !roster_has_others(c->roster))
                 return r;
 
@@ -194,7 +217,7 @@ on_located(_unused_ struct session_request *q, int r, const struct frame *f, voi
         struct call *c = userdata;
         uint32_t code;
 
-        /* After an error, such as that of an older node, the call keeps waiting for its shard. */
+        /* After an error, the call keeps waiting for its shard. */
         if (r < 0 || answer_unpack(f, FRAME_LOCATE, (ProtobufCMessage **) &m, &code, text) < 0 ||
             code != DRMQ_ERROR_NONE || m->shard <= c->target || m->shard >= ROSTER_SHARDS_MAX)
                 return;
@@ -245,7 +268,7 @@ static void call_doubt(struct call *c) {
                     roster_session_node(c->roster, s) !=
                             roster_session_node(c->roster, c->session)) {
                         c->target = target;
-                        c->in_doubt = true;
+                        c->in_doubt = c->in_doubt || !c->asks_level;
                         roster_on_abandoned(c->roster, c->session);
                         session_cancel(&c->request);
                         return;
@@ -278,6 +301,40 @@ static void call_send(struct call *c) {
                 call_end(c, r, "the request is larger than the limit", /* answer= */ NULL);
 }
 
+/* An operator needs these most while a node cannot serve anything else. They change nothing. */
+static bool asks_for_status(enum frame_type type) {
+        return type == FRAME_STATUS || type == FRAME_NODES || type == FRAME_SHARDS ||
+               type == FRAME_METRICS || type == FRAME_ISSUER;
+}
+
+/* Takes the response to call_ask_level(). Returns false if it is an error that counts as the call's own. */
+static bool call_take_level(struct call *c, const Drmq__Proto__MetadataResponse *m, uint32_t code) {
+        if (code != DRMQ_ERROR_NONE) {
+                /* A client that is not admitted is denied its own request too, with an error that names it. */
+                if (code != DRMQ_ERROR_NOT_PERMITTED && !asks_for_status(c->type))
+                        return false;
+                c->level_check = CALL_LEVEL_SKIP;
+        } else if (m->feature_level >= FEATURE_LEVEL_FLOOR)
+                roster_note_feature_level(c->roster, m->feature_level);
+        else if (m->is_current) {
+                call_end(c, -EOPNOTSUPP, CALL_TOO_OLD_TEXT, /* answer= */ NULL);
+                return true;
+        } else if (c->level_check == CALL_LEVEL_ASK)
+                c->level_check = CALL_LEVEL_CONFIRM;
+        else if (asks_for_status(c->type))
+                c->level_check = CALL_LEVEL_SKIP;
+        else {
+                (void) snprintf(
+                        c->text,
+                        sizeof(c->text),
+                        "the node cannot learn the cluster's feature level, because shard 0 has no reachable leader");
+                call_retry_later(c, -EAGAIN);
+                return true;
+        }
+        call_send(c);
+        return true;
+}
+
 static void
 on_request_done(struct session_request *q, int r, const struct frame *answer, void *userdata) {
         _cleanup_(message_freep) void *m = NULL, *failure = NULL;
@@ -288,18 +345,30 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
 
         (void) q;
         if (r < 0) {
-                c->in_doubt = true;
+                c->in_doubt = c->in_doubt || !c->asks_level;
                 call_send(c);
                 return;
         }
 
-        r = unpack_as(answer, c->type, c->answer_descriptor, (ProtobufCMessage **) &m, &code, text);
+        r = c->asks_level
+                    ? answer_unpack(answer, FRAME_METADATA, (ProtobufCMessage **) &m, &code, text)
+                    : unpack_as(answer,
+                                c->type,
+                                c->answer_descriptor,
+                                (ProtobufCMessage **) &m,
+                                &code,
+                                text);
         if (r < 0) {
                 call_end(c,
                          r,
                          r == -ENOMEM ? "out of memory" : "invalid response from the node",
                          NULL);
                 return;
+        }
+        if (c->asks_level) {
+                if (call_take_level(c, m, code))
+                        return;
+                m = message_free(m); /* the owner expects another type */
         }
         error = unpack_error_frame(answer, &failure);
         c->leaders = leaders_of(error);
@@ -487,6 +556,7 @@ int call_start_with(struct call *c,
         c->backoff_usec = SESSION_BACKOFF_MIN_USEC;
         c->error = 0;
         c->in_doubt = false;
+        c->level_check = CALL_LEVEL_ASK;
         c->text[0] = 0;
         roster_watch_add(roster, &c->watch);
 

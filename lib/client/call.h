@@ -6,12 +6,26 @@
  * leader and retriable errors, with back-off, until it is answered or its deadline passes. Everything
  * but produce and fetch. A leader that says nothing keeps it until another one is known. A request for partitions
  * follows them to their new shard if the old one has no leader.
+ *
+ * A client's first request is always a call, so calls reject a cluster below FEATURE_LEVEL_FLOOR. Until the roster has
+ * seen that level, a call first asks its node for the level. A node that is catching up reports an earlier one, or 0, so
+ * a low level counts only in a response that is current. If the node cannot give one, the call is retried. Only
+ * requests for a node's status are sent regardless.
  */
 
 #include "client/roster.h"
 #include "proto/error.h"
 
 #define CALL_TEXT_MAX 512u
+#define CALL_TOO_OLD_TEXT                                                                               \
+        "the cluster is below feature level 14, which this version needs. Upgrade all nodes and leave " \
+        "cluster.feature_level unset (see upgrading.md), or use the tools and libraries of the nodes' version"
+
+enum call_level_check {
+        CALL_LEVEL_ASK,     /* ask what the node knows */
+        CALL_LEVEL_CONFIRM, /* ask for a current response */
+        CALL_LEVEL_SKIP,
+};
 
 /* The errors of answers say in words; what no answer said is said in the same way. */
 struct call;
@@ -46,11 +60,13 @@ struct call {
         usec_t backoff_usec;
         call_done_t on_done;
         void *userdata;
-        struct slice table, body;     /* of the answer; borrow, while on_done() runs */
-        bool is_for_any;              /* where it goes is only who is asked first */
-        bool in_doubt;                /* an attempt before the last may have been carried out */
-        int error;                    /* of the last attempt: what a passed deadline reports */
-        uint32_t code;                /* of the refusal that ended it; DRMQ_ERROR_NONE: none did */
+        struct slice table, body; /* of the answer; borrow, while on_done() runs */
+        enum call_level_check level_check;
+        bool asks_level; /* `request` asks for the feature level, and is not the owner's request */
+        bool is_for_any; /* where it goes is only who is asked first */
+        bool in_doubt;   /* an attempt before the last may have been carried out */
+        int error;       /* of the last attempt: what a passed deadline reports */
+        uint32_t code;   /* of the refusal that ended it; DRMQ_ERROR_NONE: none did */
         Drmq__Proto__Leaders leaders; /* according to the last error response */
         char text[CALL_TEXT_MAX];
 };

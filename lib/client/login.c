@@ -81,10 +81,7 @@ void credentials_note_error(const struct credentials *c, const struct frame *res
                     &drmq__proto__error_response__descriptor, response->header, (void **) &m) < 0 ||
             !m->error || m->error->code != DRMQ_ERROR_NOT_PERMITTED)
                 return;
-        /* Nodes before version 0.6.0 have this only in the text, and newer ones leave that sentence out. */
-        c->hints->needs_login = m->error->needs_login ||
-                                (strncmp(m->error->text, "User anonymous may not ", 23) == 0 &&
-                                 strstr(m->error->text, ". Log in with DRMQ_USER"));
+        c->hints->needs_login = m->error->needs_login;
 }
 
 struct login *login_free(struct login *l) {
@@ -201,16 +198,11 @@ int login_start(struct credentials *c,
         return r;
 }
 
-static int on_error(const struct login *l, uint32_t code, char *text) {
+static int on_error(uint32_t code, char *text) {
         int r;
 
-        /* An older node treats everybody alike. */
-        if (code == DRMQ_ERROR_UNKNOWN_TYPE && (l->kind == CREDENTIALS_ANONYMOUS || l->is_ticket)) {
-                text[0] = '\0';
-                return 1;
-        }
-        if (code == DRMQ_ERROR_UNKNOWN_TYPE)
-                return give_up(text, -EOPNOTSUPP, "the node does not support logins; upgrade it");
+        if (code == DRMQ_ERROR_UNKNOWN_TYPE) /* no call gets far enough to find that out */
+                return give_up(text, -EOPNOTSUPP, CALL_TOO_OLD_TEXT);
         if (code == DRMQ_ERROR_LOGIN_THROTTLED)
                 return -EUSERS;
         if (code == DRMQ_ERROR_SIGNATURE)
@@ -263,7 +255,7 @@ int login_continue(struct login *l,
                 return send_first_step(l, l->credentials->secret, out);
         }
         if (code != DRMQ_ERROR_NONE)
-                return on_error(l, code, text);
+                return on_error(code, text);
         if (!m || m->is_done != (l->kind != CREDENTIALS_PASSWORD || l->has_proved))
                 return -EPROTO;
         if (m->has_hints && l->credentials->hints) {

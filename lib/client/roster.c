@@ -528,6 +528,10 @@ uint32_t roster_feature_level(const struct roster *c) {
         return c->feature_level;
 }
 
+void roster_note_feature_level(struct roster *c, uint32_t level) {
+        c->feature_level = MAX(c->feature_level, level);
+}
+
 static void node_set(struct roster *c, uint64_t id, const char *words, const char *rack) {
         struct node *node = node_find(c, id);
         struct address address = { 0 };
@@ -608,7 +612,7 @@ int roster_on_metadata(struct roster *c,
         session_set_denial(l->session, 0, "");
         roster_take_ticket(c, m);
         roster_learn_nodes(c, m);
-        c->feature_level = MAX(c->feature_level, m->feature_level);
+        roster_note_feature_level(c, m->feature_level);
         for (size_t i = 0; i < m->n_shard; i++) {
                 struct shard *s = shard_add(c, m->shard[i]->shard);
 

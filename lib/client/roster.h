@@ -128,6 +128,7 @@ bool roster_may_retry(const struct roster *c, uint32_t code);
 /* The highest feature level that a metadata response has reported. Nodes report none below ROSTER_LEVEL_JOBS,
  * which priorities, de-duplication ids and failure reasons need. */
 uint32_t roster_feature_level(const struct roster *c);
+void roster_note_feature_level(struct roster *c, uint32_t level);
 #define ROSTER_LEVEL_JOBS 8u
 #define ROSTER_LEVEL_CHAINS 10u
 #define ROSTER_LEVEL_SLOTS 11u

@@ -556,7 +556,6 @@ TEST(expired_messages_are_passed_over) {
         fill(&nt->partitions[0], 10, CODEC_NONE)->expires_at_ms = 1;
         fill(&nt->partitions[0], 10, CODEC_NONE)->expires_at_ms = INT64_MAX;
         ASSERT_EQ(run_subscribe(&t, "t", NULL, 0, CONSUMER_FROM_BEGINNING, 0), 1);
-        ASSERT_EQ(consumer_take(t.consumer, 100), 0);
         scene_run(&t.scene, USEC_PER_SEC);
         ASSERT_EQ(consumer_take(t.consumer, 100), 20);
         ASSERT_EQ(consumer_message(t.consumer, 9)->record.offset, 9);

@@ -83,7 +83,7 @@ TEST(the_truth_is_read) {
 static void lie_name(struct node_said *said) {
         Drmq__Proto__MetadataResponse *m = said->message;
 
-        if (said->type == FRAME_METADATA)
+        if (said->type == FRAME_METADATA && m->n_topic > 0)
                 m->topic[0]->name = (char *) "other";
 }
 
@@ -97,7 +97,7 @@ static void lie_no_topic(struct node_said *said) {
 static void lie_number(struct node_said *said) {
         Drmq__Proto__MetadataResponse *m = said->message;
 
-        if (said->type == FRAME_METADATA)
+        if (said->type == FRAME_METADATA && m->n_topic > 0)
                 m->topic[0]->partition[1]->number = 1000000;
 }
 

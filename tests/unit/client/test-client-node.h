@@ -16,6 +16,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/feature-level.h"
 #include "base/text/parse.h"
 #include "batch/batch.h"
 #include "client/roster.h"
@@ -65,7 +66,6 @@ struct node_partition {
                 next_good_offset; /* a fetch of it is refused, where not both are 0 */
         uint64_t position;        /* of the one group there is */
         bool has_position;
-        bool takes_any_sequence; /* of an id that it does not know, as older nodes do */
 };
 
 struct node_topic {
@@ -130,6 +130,7 @@ struct node {
         unsigned n_topics;
         uint64_t next_id;
         bool auto_create;
+        uint32_t feature_level;
         enum node_fault produce_fault, fetch_fault;
         unsigned produce_fault_at, fetch_fault_at, n_faults; /* so many requests from there on */
         unsigned n_produce, n_fetch, n_metadata, n_accepted, n_batches_max;
@@ -260,8 +261,7 @@ node_judge(const struct node_partition *p, const struct batch_view *v, uint64_t 
                         return DRMQ_ERROR_DUPLICATE;
                 }
         }
-        return v->base_sequence == (newest ? sequence_add(newest->last_sequence, 1) : 0) ||
-                               (!newest && p->takes_any_sequence)
+        return v->base_sequence == (newest ? sequence_add(newest->last_sequence, 1) : 0)
                        ? DRMQ_ERROR_NONE
                        : DRMQ_ERROR_OUT_OF_SEQUENCE;
 }
@@ -395,6 +395,8 @@ static inline void node_on_metadata(struct node_conn *c, const struct frame *f) 
         ASSERT_OK(message_unpack(
                 &drmq__proto__metadata_request__descriptor, f->header, (void **) &q));
         node_view(c->node, &view, &m);
+        m.feature_level = c->node->feature_level;
+        m.is_current = q->current && !c->node->is_cut_off;
         if (q->n_topic == 0) {
                 node_answer(c, FRAME_METADATA, f->correlation, &m, NULL, 0, NULL, 0);
                 return;
@@ -963,6 +965,7 @@ static inline void node_begin(struct node *n, struct sim_world *w) {
         (void) snprintf(n->address, sizeof(n->address), NODE_ADDRESS);
         n->n_faults = 1;
         n->auto_create = true;
+        n->feature_level = FEATURE_LEVEL_FLOOR;
         list_init(&n->conns);
         n->park_timer = (struct io_timer){ .on_timer = node_on_park_timer, .userdata = n };
         ASSERT_OK(sim_process_new(w, "node", /* disk= */ NULL, NULL, NULL, &n->process));

@@ -679,14 +679,16 @@ TEST(a_full_buffer_says_so_and_drains) {
         run_end(&t);
 }
 
+/* A topic of steps has no runs. */
 TEST(small_batches_wait_instead_of_piling_up) {
+        char topic[STEP_NAME_SIZE];
         struct producer_message m = {
-                .topic = "t", .value = "", .timestamp_ms = 1, .may_wait = true
+                .topic = step_name("t", topic), .value = "", .timestamp_ms = 1, .may_wait = true
         };
         struct run t;
 
         run_begin(&t, 1, NULL);
-        ASSERT_OK(run_send(&t, "t", 0, 0));
+        ASSERT_OK(run_send(&t, topic, 0, 0));
         for (m.tag = 1; m.tag < 1000; m.tag++) {
                 int r;
 

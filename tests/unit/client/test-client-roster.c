@@ -339,7 +339,7 @@ TEST(whatever_leaders_do_all_arrives_once_in_order, .timeout_sec = 120) {
 }
 
 /* What the last leader alone had is lost, as was asked for; but what follows stays in order, though the
- * next one, an older node, knows nothing of the producer and takes any batch for its first. */
+ * next one knows nothing of the producer. */
 TEST(with_the_leaders_acks_order_outlives_him) {
         for (uint64_t seed = 1; seed <= 20; seed++) {
                 struct producer_config config = PRODUCER_CONFIG_DEFAULT;
@@ -360,7 +360,6 @@ TEST(with_the_leaders_acks_order_outlives_him) {
                 topic = node_topic_add(&t.s.nodes[1], "a", 1);
                 p = &topic->partitions[0];
                 topic->partitions[0].id = node_topic_find(t.s.nodes, "a")->partitions[0].id;
-                topic->partitions[0].takes_any_sequence = true;
                 t.s.nodes[1].produce_fault = FAULT_BUSY;
                 t.s.nodes[1].produce_fault_at = 1;
                 node_kill(&t.s.nodes[0]);
@@ -1529,7 +1528,7 @@ TEST(many_nodes_that_are_far_away_are_reached) {
                 ASSERT_OK(roster_new(t.s.io, addresses, ELEMENTSOF(addresses), &t.s.roster));
                 ask(&t, &a, 10 * USEC_PER_SEC);
                 /* Greeted within 250 ms of its connection the first one is not left. */
-                cluster_run(&t.s, seed % 2 ? 1250 * USEC_PER_MSEC : 10 * USEC_PER_SEC);
+                cluster_run(&t.s, seed % 2 ? 1450 * USEC_PER_MSEC : 10 * USEC_PER_SEC);
                 ASSERT_EQ(a.n_done, 1);
                 ASSERT_OK(a.result);
                 call_done(&a.call);

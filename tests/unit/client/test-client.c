@@ -330,6 +330,120 @@ TEST(who_was_refused_with_many_others_does_not_ask_again_with_all_of_them) {
         ASSERT_GT(last - first, 100 * USEC_PER_MSEC);
 }
 
+/* The node creates the topic as soon as it gets this request. */
+static void ask_to_create(struct asked *a) {
+        Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
+
+        m.topic = (char *[]){ (char *) "t" };
+        m.n_topic = 1;
+        m.create = true;
+        ASSERT_OK(call_start(&a->call,
+                             a->scene->roster,
+                             ROSTER_ANY,
+                             FRAME_METADATA,
+                             &m,
+                             io_now(a->scene->io) + 10 * USEC_PER_SEC));
+}
+
+TEST(a_cluster_below_the_floor_is_rejected_before_anything_is_written) {
+        for (uint32_t level = 0; level < FEATURE_LEVEL_FLOOR; level++) {
+                struct scene s;
+                struct asked a;
+
+                scene_begin(&s, 1);
+                asked_begin(&a, &s);
+                s.node.feature_level = level;
+                ask_to_create(&a);
+                scene_run(&s, USEC_PER_SEC);
+                ASSERT_ERROR(a.result, EOPNOTSUPP);
+                ASSERT_STREQ(a.text, CALL_TOO_OLD_TEXT);
+                ASSERT_OK(ask_status(&a, USEC_INFINITY));
+                scene_run(&s, USEC_PER_SEC);
+                ASSERT_EQ(a.n_done, 2);
+                ASSERT_ERROR(a.result, EOPNOTSUPP);
+                ASSERT_EQ(s.node.n_topics, 0);
+
+                /* The same client works after the upgrade, and then stops asking for the level. */
+                s.node.feature_level = FEATURE_LEVEL_FLOOR;
+                ask_to_create(&a);
+                scene_run(&s, USEC_PER_SEC);
+                ASSERT_OK(a.result);
+                ASSERT_EQ(s.node.n_topics, 1);
+                s.node.n_metadata = 0;
+                ASSERT_OK(ask_status(&a, USEC_INFINITY));
+                scene_run(&s, USEC_PER_SEC);
+                ASSERT_EQ(a.n_done, 4);
+                ASSERT_EQ(s.node.n_metadata, 0);
+                asked_end(&a);
+                scene_end(&s);
+        }
+}
+
+TEST(a_low_level_that_is_not_current_delays_all_calls_but_status) {
+        for (uint32_t level = 0; level < FEATURE_LEVEL_FLOOR; level += 13) {
+                struct scene s;
+                struct asked a;
+
+                scene_begin(&s, 1);
+                asked_begin(&a, &s);
+                s.node.feature_level = level;
+                s.node.is_cut_off = true;
+                ASSERT_OK(ask_status(&a, USEC_INFINITY));
+                scene_run(&s, USEC_PER_SEC);
+                ASSERT_EQ(a.n_done, 1);
+                ASSERT_OK(a.result);
+                ask_to_create(&a);
+                scene_run(&s, 11 * USEC_PER_SEC);
+                ASSERT_ERROR(a.result, EAGAIN);
+                ASSERT_NOT_NULL(strstr(a.text, "cannot learn the cluster's feature level"));
+
+                ask_to_create(&a);
+                scene_run(&s, USEC_PER_SEC);
+                s.node.feature_level = FEATURE_LEVEL_FLOOR;
+                s.node.is_cut_off = false;
+                scene_run(&s, 3 * USEC_PER_SEC);
+                ASSERT_EQ(a.n_done, 3);
+                ASSERT_OK(a.result);
+                asked_end(&a);
+                scene_end(&s);
+        }
+}
+
+static void serve_only_status(struct node_said *said) {
+        static Drmq__Proto__Error error = DRMQ__PROTO__ERROR__INIT;
+        static Drmq__Proto__ErrorResponse m = DRMQ__PROTO__ERROR_RESPONSE__INIT;
+
+        if (said->type == FRAME_STATUS)
+                return;
+        error.code = DRMQ_ERROR_BUSY;
+        m.error = &error;
+        said->type = FRAME_ERROR;
+        said->message = &m;
+}
+
+TEST(a_node_that_waits_for_its_level_to_rise_reports_its_status) {
+        struct scene s;
+        struct asked a;
+
+        scene_begin(&s, 1);
+        asked_begin(&a, &s);
+        s.node.lie = serve_only_status;
+        ASSERT_OK(ask_status(&a, USEC_INFINITY));
+        scene_run(&s, USEC_PER_SEC);
+        ASSERT_EQ(a.n_done, 1);
+        ASSERT_OK(a.result);
+        ask_to_create(&a);
+        scene_run(&s, USEC_PER_SEC);
+        ASSERT_EQ(a.n_done, 1);
+        ASSERT_EQ(s.node.n_topics, 0);
+        s.node.lie = NULL;
+        scene_run(&s, 3 * USEC_PER_SEC);
+        ASSERT_EQ(a.n_done, 2);
+        ASSERT_OK(a.result);
+        asked_end(&a);
+        scene_end(&s);
+}
+
 TEST(a_deadline_that_passes_says_why) {
         struct scene s;
         struct asked a;
