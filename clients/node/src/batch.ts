@@ -3,7 +3,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, type NewMessage, REQUEST_BYTES, topicPath } from "./client.js";
 import { DrmqError, GatewayError, PermanentFailure, ResultTimeout } from "./errors.js";
-import type { Call } from "./gateway.js";
 import { type ResultReply, type SentJob, type WaitOptions, awaitEnd, cancelJobs } from "./results.js";
 import { decodeResult, decodeText, encode, milliseconds, takeBatch, unstored } from "./values.js";
 
@@ -54,15 +53,6 @@ export interface SentBatch<Result> {
   cancel(): Promise<number>;
 }
 
-export async function postBatch<T>(client: Client, call: Omit<Call, "method">): Promise<T> {
-  try {
-    return await client.request<T>({ ...call, method: "POST" });
-  } catch (error) {
-    if (!(error instanceof GatewayError && [404, 501].includes(error.status))) throw error;
-    throw new GatewayError(`Cannot send the batch, which may need a newer gateway or cluster: ${error.message}`, error.status, error.problem);
-  }
-}
-
 /** Returns the JSON that starts the batch. The jobs of a large one are uploaded first, and do not run until then. */
 export async function prepareBatch(client: Client, topic: string, messages: NewMessage[], batch: object, queuePath = client.queuePath(topic)): Promise<string> {
   const texts = messages.map(encode);
@@ -70,8 +60,8 @@ export async function prepareBatch(client: Client, topic: string, messages: NewM
   if (client.declaredGroup(topic) !== undefined) await client.createNow(topic, client.timeout); // the gateway would declare no group
   for (let jobs; (jobs = takeBatch(texts, REQUEST_BYTES, String)).length > 0; ) {
     if (parts.length === 0 && texts.length === 0) return encode({ ...batch, jobs: messages });
-    const call = { path: `${queuePath}/batches/parts`, body: `{"jobs":[${jobs.join()}]}` };
-    parts.push((await postBatch<{ part: string }>(client, call)).part);
+    const call = { method: "POST", path: `${queuePath}/batches/parts`, body: `{"jobs":[${jobs.join()}]}` };
+    parts.push((await client.request<{ part: string }>(call)).part);
   }
   return encode({ ...batch, parts: parts.length > 0 ? parts : undefined });
 }
@@ -123,7 +113,7 @@ export async function runStarter(client: Client, topic: string, served: Set<stri
     if (callback && !served.has(callback.topic)) throw new PermanentFailure(`The batch has a callback in queue ${encode(callback.topic)}, in which this App has no task`);
   try {
     const body = await prepareBatch(client, topic, jobs, batch, path);
-    return (await postBatch<{ batch: string }>(client, { path: `${path}/batches`, body, headers: { "Idempotency-Key": STARTER_KEY + encodeURIComponent(key) } })).batch;
+    return (await client.request<{ batch: string }>({ method: "POST", path: `${path}/batches`, body, headers: { "Idempotency-Key": STARTER_KEY + encodeURIComponent(key) } })).batch;
   } catch (error) {
     throw error instanceof GatewayError && [400, 413].includes(error.status) ? new PermanentFailure(`The batch is not valid: ${error.message}`) : error;
   }

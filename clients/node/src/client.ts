@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { resolve } from "node:path";
 import type { Codec } from "./codec.js";
-import { GatewayError, explained, ignoring } from "./errors.js";
+import { GatewayError, ignoring } from "./errors.js";
 import { type Address, type Call, Gateway } from "./gateway.js";
 import type { RunningJob } from "./job.js";
 import type { Performer } from "./local.js";
@@ -114,13 +114,12 @@ export class Client {
   /** The queues for which this process has workers, so that it knows their group. */
   readonly served = new Set<string>();
   readonly #resultGroup?: string;
-  #hasOldGateway = false;
   readonly timeout: number;
   readonly #own: ReturnType<typeof connect>;
   readonly #madeInTest?: string;
   #test?: ReturnType<typeof connect>;
 
-  constructor(options: QueueOptions, readonly isApp = false) {
+  constructor(options: QueueOptions, isApp = false) {
     const { env } = process;
     const { url = env.DRMQ_URL, token, tokenFile, ca = env.DRMQ_CA, group, timeout = "30s", ...unknown } = options;
     rejectOptions(unknown);
@@ -201,13 +200,7 @@ export class Client {
       const post = (headers?: Record<string, string>) =>
         this.request<{ results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] }>({ method: "POST", path, body, headers });
       const key = hasIds && !untilFinished && !replace ? undefined : { "Idempotency-Key": randomUUID() };
-      const { results } = await this.produce(topic, (more) => post({ ...key, ...more }), this.timeout).catch((error: unknown) => {
-        if (replace) throw explained("The option replace", error);
-        if (!(untilFinished && error instanceof GatewayError && error.status === 400 && error.message.includes("Idempotency-Key"))) throw error;
-        if (!this.#hasOldGateway) process.emitWarning("Until the gateway is upgraded, a job with untilFinished can be stored twice");
-        this.#hasOldGateway = true;
-        return post();
-      }).catch(fail(batch.length));
+      const { results } = await this.produce(topic, (more) => post({ ...key, ...more }), this.timeout).catch(fail(batch.length));
       stored.push(...results);
       for (const [i, result] of results.entries()) if (result.replaced_other_task) process.emitWarning(replacedTaskWarning(topic, asText(jobs[sent.length + i].id)));
       for (const { partition, offset, duplicate = false } of results) sent.push({ id: `${partition}:${offset}`, duplicate, replaces: replace ? asText(jobs[sent.length].id) : undefined });
@@ -250,14 +243,12 @@ export class Client {
     const headers = this.served.has(topic) ? undefined : { "Drmq-Only-Sends": "1" };
     const post = (group?: string) => this.connection.gateway.retry({ method: "POST", path, headers, body: encode({ num_partitions: 1, cleanup: "acked", group }) }, ms);
     const group = this.declaredGroup(topic);
-    // The user may have no right on the group, or the cluster may be older.
-    const creation = group === undefined ? post() : post(group).catch((error: unknown) => ignoring(400, 401, 403, 501)(error) ?? post());
+    // The user may have no right on the group.
+    const creation = group === undefined ? post() : post(group).catch((error: unknown) => ignoring(401, 403)(error) ?? post());
     await creation.catch((error: GatewayError) => {
       ignoring(401, 403, 409)(error);
       if (status !== 404 || error.status !== 403) return;
       const fix = `drmqctl topics create ${topic} --partitions 1 --cleanup acked`;
-      // Older brokers let the send create it, which programs with a Queue rely on.
-      if (!this.isApp) return process.emitWarning(`Queue ${topic} will keep its finished jobs, unless it is created with: ${fix}`);
       throw new GatewayError(`Queue ${topic} does not exist, and this user may not create it. Run: ${fix}`, 403, error.problem);
     });
   }

@@ -79,9 +79,3 @@ export function ignoring(...statuses: number[]): (error: unknown) => undefined {
 export function isRetriable(error: unknown): boolean {
   return error instanceof GatewayError && error.retriable;
 }
-
-/** Names the feature if the error says that the gateway or the cluster lacks it. */
-export function explained<T>(feature: string, error: T): T | GatewayError {
-  if (!(error instanceof GatewayError && (error.status === 501 || (error.status === 400 && /unknown field/i.test(error.message))))) return error;
-  return new GatewayError(`${feature} needs a newer gateway or cluster: ${error.message}`, error.status, error.problem);
-}

@@ -4,7 +4,7 @@ import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, REQUEST_BYTES, topicPath, replacedTaskWarning } from "./client.js";
 import { Election, FOLLOW_MS, REGISTER_MS, addSender, otherSenders, secret } from "./election.js";
-import { GatewayError, explained } from "./errors.js";
+import { GatewayError } from "./errors.js";
 import { backoff } from "./gateway.js";
 import type { State } from "./health.js";
 import { BY_INDEX, Database, NOW, type Raw, lenient, raw } from "./outbox-table.js";
@@ -310,7 +310,7 @@ export class Forwarder {
   async #register(database: Database): Promise<void> {
     if (database.isCurrent && performance.now() >= (this.#nextTimes.get("sender") ?? 0)) {
       const reply = await this.#postReport({}).catch((error: GatewayError) => {
-        if (error.retriable && !this.#sender) throw error; // otherwise the cluster is older, or the user cannot send
+        if ((error.retriable || error.status === 501) && !this.#sender) throw error; // otherwise the user cannot send
       });
       if (reply) await addSender(database, (this.#sender = reply.sender));
       this.#nextTimes.set("sender", performance.now() + (this.#sender ? REGISTER_MS : 1000));
@@ -369,7 +369,7 @@ export class Forwarder {
     const find = (id: string) => {
       const path = `${topicPath(row.queue)}/jobs/find?job=id:${encodeURIComponent(Buffer.from(id).toString())}`;
       return this.client.connection.gateway.once<Found>({ method: "GET", path, headers, timeout: CLAIM_MS }).catch((error: GatewayError): Found => {
-        if (![400, 403, 404, 501].includes(error.status) || (error.status === 403 && id !== row.jobId)) throw error;
+        if (![400, 403, 404].includes(error.status) || (error.status === 403 && id !== row.jobId)) throw error;
         return error.problem;
       });
     };
@@ -408,8 +408,8 @@ export class Forwarder {
     } catch (error) {
       const { status, message } = error as GatewayError;
       if (status !== 401 && status !== 403 && !(status === 0 && message.includes("ECONNREFUSED"))) for (const row of rows) row.sentMs = row.claimedMs;
-      if (!(error instanceof GatewayError) || !(ROW_ERRORS.includes(status) || (replaces && status === 501))) throw error;
-      if (rows.length === 1) return this.#hold(Object.assign(rows[0], { sentMs: null }), replaces ? explained("The option replace", error).message : message);
+      if (!(error instanceof GatewayError) || !ROW_ERRORS.includes(status)) throw error;
+      if (rows.length === 1) return this.#hold(Object.assign(rows[0], { sentMs: null }), message);
       await this.#send(rows.slice(0, rows.length >> 1), headers);
       await this.#send(rows.slice(rows.length >> 1), headers);
     }

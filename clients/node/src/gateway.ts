@@ -18,6 +18,7 @@ const IDLE_MS = 30_000;
 const CONNECT_MS = 3000; // if there is another gateway to try
 const PROBE_MS = 3000; // likewise: how often a waiting request checks that the gateway's machine is still there
 const RENEWAL_MS = 60_000; // how long a token file may be late with its next token
+const LACKS = /^(There is no route for |Unknown field ")/; // an old gateway's errors, since no response has its version
 
 /** `url` can be a list with commas, and `ca` is the name of a file. */
 export type Address = { url: string; token?: string; tokenFile?: string; ca?: string };
@@ -181,6 +182,8 @@ class Endpoint {
     } catch {
       throw new GatewayError(`The response from ${this.#name} has status ${status} and is not JSON`, status);
     }
+    if (status >= 300 && LACKS.test(String(reply.detail))) // a 404 would pass for a missing job
+      throw new GatewayError(`This library needs DRMQ 0.10.0 or later at ${this.#name}. Upgrade the gateway, or check the URL. ${reply.detail}`, 501, reply);
     if (status >= 300) throw new GatewayError(String(reply.detail ?? `Status ${status} from ${this.#name}`), status, reply);
     return reply as T;
   }

@@ -36,7 +36,7 @@ export type Progress = {
 export interface Job<Data> {
   /** PARTITION:OFFSET, as in the tools. */
   readonly id: string;
-  /** The id that it was sent with, as the tools show it. An older cluster does not report it. */
+  /** The id that it was sent with, as the tools show it. */
   readonly ownId?: string;
   /** The name of the job's queue. */
   readonly queue: string;
@@ -79,12 +79,13 @@ export interface Message {
   partition: number;
   offset: number;
   id?: string;
-  /** Only a cluster with a history reports it. */
+  /** The jobs of a capture lack it, and have no history. */
   due_at?: number;
   key?: string | null;
   value?: string | null;
   headers: Record<string, unknown>;
   delivery: number;
+  /** A task that a test calls lacks it, and never runs out of attempts. */
   attempt?: number;
   snoozes?: number;
   crashed?: boolean;
@@ -95,7 +96,7 @@ export interface Message {
 
 /** The strings are JSON. Jobs with the same route and fields share a request. */
 export type Outcome = {
-  route: "ack" | "nack" | "release"; fields?: string; result?: string; followUps?: string; log?: string; isDeclined?: boolean; snoozeMs?: number;
+  route: "ack" | "nack" | "release"; fields?: string; result?: string; followUps?: string; log?: string; isDeclined?: boolean; isSnoozed?: boolean;
   /** A stop signal has reached the job's programs or its process. */
   isExcusable?: boolean;
 };
@@ -131,9 +132,8 @@ function delayOf({ backoff, delays }: Policy, attempt: number, error: unknown): 
 /** This worker cannot run the job, but a newer one may. */
 export class UnknownTask extends DrmqError {}
 
-function decline(policy: Policy, { attempt = Infinity, delivery }: Message, { message }: UnknownTask): Outcome {
-  // An older gateway or cluster counts an attempt each time.
-  const delay_ms = Math.max(Math.min(1000 * 2 ** delivery, DECLINE_MS_MAX), (attempt > 1 && delayOf(policy, Math.min(attempt, delivery), undefined)) || 0);
+function decline({ delivery }: Message, { message }: UnknownTask): Outcome {
+  const delay_ms = Math.min(1000 * 2 ** delivery, DECLINE_MS_MAX);
   const fields = `,${encode({ reason: Buffer.from(message).toString("utf8", 0, 1020), delay_ms }).slice(1, -1)}`;
   return { route: "nack", fields, isDeclined: true, log: `is left to another worker, and is due again in ${delay_ms / 1000} s: ${message}` };
 }
@@ -274,8 +274,8 @@ export class RunningJob implements Job<unknown> {
       return { route: "ack", result, followUps: `{"jobs":[${jobs.join()}],"batches":[${(await Promise.all(batches)).join()}]}` };
     } catch (error) {
       this.#hasEnded = true;
-      if (error instanceof UnknownTask) return decline(this.policy, this.message, error);
-      if (error instanceof Snooze) return { route: "nack", fields: `,"snooze":true,"delay_ms":${error.after}`, snoozeMs: error.after, log: `is snoozed for ${error.after / 1000} s` };
+      if (error instanceof UnknownTask) return decline(this.message, error);
+      if (error instanceof Snooze) return { route: "nack", fields: `,"snooze":true,"delay_ms":${error.after}`, isSnoozed: true, log: `is snoozed for ${error.after / 1000} s` };
       const isPlanned = error instanceof Retry && error.cause === undefined;
       await signalsAreKnown();
       return failure(this.policy, this.message, isPlanned ? error.message : inspect(error), error);

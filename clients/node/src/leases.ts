@@ -12,7 +12,7 @@ const EXTEND_MS = 2000;
 
 /** Leases are not extended while the last call of `beat` is longer ago than `patience`. */
 export type KeeperOptions = { address: Address; lease: number; patience: number; confirmFrom: number };
-export type Received = { messages: Message[]; limited?: boolean; history?: boolean; paused?: string; warning?: string };
+export type Received = { messages: Message[]; limited?: boolean; paused?: string; warning?: string };
 export type KeeperEvent = { path: string; lost: string[] } | { path: string; cancelled: string[] } | { warning: string } | { outage?: string };
 export type Keeper = Omit<LeaseKeeper, "options" | "notify">;
 
@@ -27,7 +27,6 @@ export class LeaseKeeper {
   readonly #extending = new Set<string>();
   readonly #polls = new Set<AbortController>();
   #beat = performance.now();
-  #takesProgress = true;
   #outage?: string = CONNECTING;
 
   constructor(readonly options: KeeperOptions, readonly notify: (event: KeeperEvent) => void) {
@@ -39,7 +38,8 @@ export class LeaseKeeper {
 
   async receive(path: string, request: object): Promise<Received> {
     const poll = new AbortController();
-    const body = encode({ wait_ms: POLL_MS, ...request, lease_ms: this.options.lease, wait_for_topic: true });
+    // A gateway that reports no attempts rejects the field `runs` before it leases a job.
+    const body = encode({ wait_ms: POLL_MS, ...request, lease_ms: this.options.lease, wait_for_topic: true, runs: [] });
     const headers = { "Drmq-Report-Pause": "1", "Drmq-Job-Details": "1", "Drmq-Reader": "worker", "Drmq-Confirm-From": String(this.options.confirmFrom) };
     const call = { method: "POST", path: `${path}/receive`, body, headers, timeout: POLL_MS + RESPONSE_MS, signal: poll.signal };
     this.#polls.add(poll);
@@ -76,7 +76,7 @@ export class LeaseKeeper {
 
   progress(path: string, token: string, progress: string): void {
     const lease = this.#leases.get(path)?.get(token);
-    if (lease && this.#takesProgress) Object.assign(lease, { progress, hasNews: true });
+    if (lease) Object.assign(lease, { progress, hasNews: true });
   }
 
   beat(): void {
@@ -136,18 +136,10 @@ export class LeaseKeeper {
     const ms = this.options.lease;
     const deadline = performance.now() + ms;
     const progress = due.map(([, lease]) => lease.progress);
-    const hasProgress = this.#takesProgress && progress.some(Boolean);
-    const fields = `,"lease_ms":${ms}${hasProgress ? `,"progress":${encode(progress)}` : ""}`;
-    try {
-      const lost = await this.#post(path, "extend", due.map(([token]) => token), fields, Math.min(RESPONSE_MS, Math.max(1000, ms / 3)));
-      for (const [i, [, lease]] of due.entries()) Object.assign(lease, { deadline, hasNews: lease.progress !== progress[i] });
-      this.drop(path, lost);
-      if (lost.length > 0) this.notify({ path, lost });
-    } catch (error) {
-      if (!hasProgress || !(error instanceof GatewayError && [400, 501].includes(error.status))) throw error;
-      this.#takesProgress = false;
-      this.notify({ warning: `Progress is not stored, because it needs a newer gateway and cluster: ${error.message}` });
-      await this.#extendOnce(path, due);
-    }
+    const fields = `,"lease_ms":${ms}${progress.some(Boolean) ? `,"progress":${encode(progress)}` : ""}`;
+    const lost = await this.#post(path, "extend", due.map(([token]) => token), fields, Math.min(RESPONSE_MS, Math.max(1000, ms / 3)));
+    for (const [i, [, lease]] of due.entries()) Object.assign(lease, { deadline, hasNews: lease.progress !== progress[i] });
+    this.drop(path, lost);
+    if (lost.length > 0) this.notify({ path, lost });
   }
 }

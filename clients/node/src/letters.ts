@@ -83,10 +83,7 @@ export class LetterReader {
   async #fail(error: unknown, failures: number): Promise<void> {
     if (this.options.signal.aborted) return;
     if (!(error instanceof GatewayError)) throw error;
-    if (!error.retriable) {
-      const problem = [404, 405].includes(error.status) ? "needs a newer gateway" : "cannot read the dead letters";
-      throw new GatewayError(`onDead in queue ${this.source.name} ${problem}: ${error.message}`, error.status, error.problem);
-    }
+    if (!error.retriable) throw new GatewayError(`onDead in queue ${this.source.name} cannot read the dead letters: ${error.message}`, error.status, error.problem);
     this.options.warn(`Cannot watch for dead jobs, and will try again: ${error}`);
     await backoff(failures, this.options.signal);
   }

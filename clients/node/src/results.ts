@@ -142,7 +142,7 @@ export function jobName(given: string | number, prefix = ""): string {
   return isPosition(id) || id.startsWith("id:") ? id : `id:${prefix}${id}`;
 }
 
-type FoundReply = Pick<JobInfo, "job" | "state" | "attempts" | "retries" | "snoozes"> & { first_job: string; attempts_known?: boolean } &
+type FoundReply = Pick<JobInfo, "job" | "state" | "attempts" | "retries" | "snoozes"> & { first_job: string; attempts_known: boolean } &
   Record<"task" | "worker" | "error", string | null> & Record<`${"sent" | "due" | "started" | "ended"}_at`, number | null>;
 
 async function findJob(client: Client, topic: string, id: string, request: Requester = (call) => client.request(call)): Promise<JobInfo> {
@@ -150,14 +150,13 @@ async function findJob(client: Client, topic: string, id: string, request: Reque
   const found = await request<FoundReply>({ method: "GET", path }).catch((error: GatewayError) => {
     throw error.status === 404 ? new JobNotFound(`Job ${id} of queue ${topic} was not found: ${error.message}`) : error;
   });
-  const { job, first_job: firstJob, state, attempts, retries, snoozes, task, worker, error } = found;
+  const { job, first_job: firstJob, state, attempts, attempts_known: attemptsKnown, retries, snoozes, task, worker, error } = found;
   const [sentAt, dueAt, startedAt, endedAt] = [found.sent_at, found.due_at, found.started_at, found.ended_at].map((ms) => (ms ? new Date(ms) : undefined));
   const texts = { task: task ? (JSON.parse(`"${task}"`) as string) : undefined, worker: worker ?? undefined, error: error ?? undefined };
-  const attemptsKnown = found.attempts_known ?? (attempts > 0 || !["done", "dead", "gone"].includes(state));
   return { job, firstJob, state, attempts, attemptsKnown, retries, ...(snoozes ? { snoozes } : {}), ...texts, sentAt, dueAt, startedAt, endedAt };
 }
 
-/** Only the history knows the attempts of a finished job that has no id. The user may not read it, or the cluster may be older. */
+/** Only the history knows the attempts of a finished job that has no id. The user may not read it. */
 async function withLastRun(client: Client, topic: string, info: JobInfo): Promise<JobInfo> {
   type Run = { outcome: string; attempt: number; task: string | null; worker: string | null; started_at: number | null; ended_at: number };
   const path = `${topicPath(topic)}/jobs/history?job=${info.job}&group=${encodeURIComponent(client.group)}&limit=1`;
@@ -167,10 +166,10 @@ async function withLastRun(client: Client, topic: string, info: JobInfo): Promis
   return { ...info, ...times, attempts: run.attempt, attemptsKnown: true, task: info.task ?? run.task ?? undefined, worker: run.worker ?? undefined };
 }
 
-/** Returns the job's task if that is known not to be `task`. The user may only be allowed to send, or the brokers may be older. */
+/** Returns the job's task if that is known not to be `task`. The user may only be allowed to send. */
 export async function otherTask(client: Client, topic: string, id: string, task: string, request?: Requester): Promise<string | undefined> {
   const found = await findJob(client, topic, id, request).catch((error: unknown) => {
-    if (!(error instanceof JobNotFound || (error instanceof GatewayError && [403, 501].includes(error.status)))) throw error;
+    if (!(error instanceof JobNotFound || (error instanceof GatewayError && error.status === 403))) throw error;
   });
   return found?.task === task ? undefined : found?.task;
 }

@@ -32,8 +32,8 @@ export function nameOf(job: HeldJob): string {
 }
 
 /** How a job's run has ended, if it counts as one. */
-export function endOf({ route, isDeclined, snoozeMs }: Outcome): "succeeded" | "failed" | "snoozed" | undefined {
-  if (route === "nack" && !isDeclined) return snoozeMs === undefined ? "failed" : "snoozed";
+export function endOf({ route, isDeclined, isSnoozed }: Outcome): "succeeded" | "failed" | "snoozed" | undefined {
+  if (route === "nack" && !isDeclined) return isSnoozed ? "snoozed" : "failed";
   return route === "ack" ? "succeeded" : undefined;
 }
 
@@ -45,7 +45,8 @@ export function runsField(jobs: HeldJob[]): string {
     let origin = typeof parent === "string" ? `job:${parent}` : "";
     if (task === "null") task = headerJson(named);
     if (task === "null" && schedule) [task, origin] = [headerJson(schedule), "schedule"];
-    return `[${task},${due_at},${Math.round(epoch + job.begin)},${Math.round(job.ms * 1000)}${origin && `,${jsonOf(origin)}`}]`;
+    const times = job.begin < Infinity ? `${Math.round(epoch + job.begin)},${Math.round(job.ms * 1000)}` : "null,null";
+    return `[${task},${due_at},${times}${origin && `,${jsonOf(origin)}`}]`;
   });
   return `,"runs":[${runs.join()}]`;
 }

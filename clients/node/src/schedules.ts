@@ -13,7 +13,7 @@ const PRUNE = "run the worker's command with --prune-schedules";
 type Log = (message: string) => void;
 type Wanted = { name: string; queue: string; data: object; options: ScheduleOptions };
 type Failure = { name: string; error: Error };
-type Stored = { name: string; topic: string; state: string; value?: string; headers?: Record<string, unknown>; no_overlap?: boolean };
+type Stored = { name: string; topic: string; state: string; value?: string; headers?: Record<string, unknown> };
 /** It is JSON, because the parent process of drmq-tasks-node gets a copy. */
 export type Schedules = { app?: string; group?: string; wanted: Wanted[] };
 
@@ -109,9 +109,8 @@ export async function reconcile({ app, wanted }: Schedules, client: Client, prun
     if (old && !owns(old) && old.value !== encode(data)) throw new DrmqError(`The name is used by another schedule, of queue ${old.topic}`);
     const isMoved = old && old.topic !== queue;
     if (isMoved && !prunes) throw new DrmqError(`It still uses queue ${old.topic}. To move it, ${PRUNE}`);
-    const noOverlap = options.noOverlap || old?.no_overlap ? !!options.noOverlap : undefined; // an older gateway rejects the field
     const put = async (target: string) => {
-      await client.schedule(queue, target, data, { ...options, noOverlap });
+      await client.schedule(queue, target, data, { ...options, noOverlap: !!options.noOverlap });
       if ((isMoved || oldCopy) && [old?.state, oldCopy?.state].includes("paused")) await client.request({ method: "POST", path: `/schedules/${target}/pause` });
     };
     if (isMoved) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sends the jobs of one task: singly, after the current job, or as a batch.
 import { randomUUID } from "node:crypto";
-import { type BatchSummary, STARTER, type SentBatch, outboxBatch, postBatch, prepareBatch, sentBatch } from "./batch.js";
+import { type BatchSummary, STARTER, type SentBatch, outboxBatch, prepareBatch, sentBatch } from "./batch.js";
 import { type Client, type NewJob, type NewMessage, type ScheduleOptions, type SendOptions, capturedApps, capturing } from "./client.js";
 import type { Codec } from "./codec.js";
 import { TEMPLATE, type Template } from "./dead.js";
@@ -136,7 +136,7 @@ export class Task<Args extends unknown[], Result> {
     const headers = { "Idempotency-Key": /[^\t -~\x80-\xff]/.test(id) ? encodeURIComponent(id) : id };
     const { batch } = await traced(this.name, this.queue, undefined, async () => {
       const body = await prepareBatch(client, this.queue, this.#items(items), this.#batch(options));
-      return postBatch<{ batch: string }>(client, { path: `${client.queuePath(this.queue)}/batches`, body, headers });
+      return client.request<{ batch: string }>({ method: "POST", path: `${client.queuePath(this.queue)}/batches`, body, headers });
     });
     return this.sentBatch(batch);
   }

@@ -7,7 +7,7 @@
 import { hostname } from "node:os";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import type { Template } from "./dead.js";
-import { GatewayError, Interrupted, Retry, explained, isRetriable } from "./errors.js";
+import { GatewayError, Interrupted, isRetriable } from "./errors.js";
 import { type Address, Gateway, backoff } from "./gateway.js";
 import { type Message, type Outcome, type Policy, RELEASE, RESULT_BYTES_MAX, failure } from "./job.js";
 import { keeperInThread } from "./lease-thread.js";
@@ -155,7 +155,6 @@ export class Worker {
   #suspect?: { job: HeldJob; isParked: boolean };
   #isStopping = false;
   #isReceiving = true;
-  #sendsRuns = false;
   #hasLostRuns = false;
   #interruptAt = Infinity;
   #polls = 0;
@@ -177,8 +176,6 @@ export class Worker {
       throw new RangeError("concurrency must be a whole number from 1, and prefetch one from 0");
     const stopMs = stopTimeout === undefined ? Infinity : milliseconds("stopTimeout", stopTimeout);
     this.options = { lease: milliseconds("lease", lease, ...LEASE_RANGE), stopMs, prefetch, signal, log: (text: string) => log(printable(text)) };
-    // An older cluster would fail the jobs fetched ahead if this process died.
-    if (sources.some((source) => source.taskAttempts === 1)) this.options.prefetch = 0;
     if (!signal) this.isSignalled = false;
     runner.worker = this;
   }
@@ -478,13 +475,12 @@ export class Worker {
         hasBacklog = count > 1 && reply.messages.length === count;
         if (hasBacklog) this.#aheadMs = Math.min(WAITING_MS / 2, Math.max(AHEAD_MS, 2 * (performance.now() - begin)));
         failures = 0;
-        if (reply.messages.length > 0) this.#sendsRuns = !!reply.history;
         this.#accept(source, reply);
         hadSuspect = this.#suspect !== undefined;
       } catch (error) {
         hasBacklog = false;
         if (this.#isStopping) return;
-        if (!isRetriable(error)) throw Object.keys(source.limits).length > 0 ? explained(`The limit of queue ${source.name}`, error) : error;
+        if (!isRetriable(error)) throw error;
         this.#warn(`Cannot receive jobs, and will try again: ${error}`);
         failures++;
       } finally {
@@ -531,7 +527,7 @@ export class Worker {
       `because both use queue ${name}. Give each its own queue, with new App({ queue: NAME })`);
   }
 
-  #accept(source: Source, { messages, paused, warning, limited = !!source.limits.queue_concurrency }: Received): void {
+  #accept(source: Source, { messages, paused, warning, limited }: Received): void {
     const now = performance.now();
     if (messages.length > 0) this.#limited[limited ? "add" : "delete"](source);
     for (const message of messages) {
@@ -544,7 +540,6 @@ export class Worker {
       } else this.waiting.push(job);
     }
     if (this.#isStopping || this.#suspect) this.#release((job) => this.#isStopping || !job.isIsolated);
-    if (messages.length > 0 && messages[0].attempt === undefined) this.#notice("The gateway is old", "job.attempt also counts returned jobs");
     if (this.#isStopping || (this.#suspect && messages.length === 0)) return; // a cancelled poll has no news
     this.#notice(`Queue ${source.name} is paused`, paused, `Queue ${source.name} is no longer paused`);
     this.#notice(`Queue ${source.name}`, warning);
@@ -581,11 +576,11 @@ export class Worker {
     const list = (name: string, field: "result" | "followUps") => `,"${name}":[${jobs.map((job) => job.outcome[field] ?? "null").join()}]`;
     const lists = (jobs.some((job) => job.outcome.result) ? list("results", "result") : "") + (followUps ? list("follow_ups", "followUps") : "");
     const end = endOf(jobs[0].outcome);
-    const runs = end && this.#sendsRuns ? runsField(jobs) : "";
+    const runs = end ? runsField(jobs) : "";
     const post = (more: string) => keeper.settle(source.path, route, jobs.map((job) => job.message.lease), fields + lists + more, headers);
     const stale = new Set(await post(runs).catch(async (error: unknown) => {
-      if (!runs || !(error instanceof GatewayError && [400, 413, 501].includes(error.status))) throw error;
-      const leases = await post(""); // this gateway may be an older one
+      if (!runs || !(error instanceof GatewayError && error.status === 413)) throw error;
+      const leases = await post("");
       if (!this.#hasLostRuns) this.options.log(`The history lacks the tasks and times of some jobs: ${error.message}`);
       this.#hasLostRuns = true;
       return leases;
@@ -613,7 +608,7 @@ export class Worker {
 
   async #deliver(keeper: Keeper, jobs: HeldJob[]): Promise<void> {
     const { log, lease } = this.options;
-    const [{ source, outcome: { route, result, followUps, snoozeMs } }] = jobs;
+    const [{ source, outcome: { route, result, followUps } }] = jobs;
     try {
       await this.#post(keeper, jobs);
       [this.#reportFailures, this.#giveUp] = [0, Infinity];
@@ -627,15 +622,9 @@ export class Worker {
         return;
       }
       if ((result || followUps) && !isRetriable(error)) {
-        const hint = followUps && (error as GatewayError).status === 400 ? " They may need a newer gateway." : "";
         // Nothing was stored, and the fault may lie with only one of the jobs.
         if (jobs.length > 1) for (const job of jobs) this.#settle(job, job.outcome, true);
-        else this.#settle(jobs[0], failure(jobs[0].policy ?? {}, jobs[0].message, `Cannot store the result or the further jobs: ${error}${hint}`));
-        return;
-      }
-      if (snoozeMs !== undefined && error instanceof GatewayError && [400, 501].includes(error.status)) {
-        const retry = new Retry({ after: snoozeMs, message: explained("Snooze", error).message });
-        for (const job of jobs) this.#settle(job, failure({ attempts: this.runner.attemptsOf?.(job), ...job.policy }, job.message, retry.message, retry));
+        else this.#settle(jobs[0], failure(jobs[0].policy ?? {}, jobs[0].message, `Cannot store the result or the further jobs: ${error}`));
         return;
       }
       log(`Cannot ${route} ${jobs.length} jobs, so they will run again: ${error}`);

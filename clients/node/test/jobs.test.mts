@@ -163,6 +163,10 @@ await test("a schedule without overlap names its job", async () => {
   assert.doesNotMatch(tool("drmqctl", "schedules list"), /no overlap/);
 });
 
+await test("a missing route is not taken for a missing job", async () => {
+  await assert.rejects(new Queue("q", { url: `${node.url}/other` }).job("a").info(), /0\.10\.0 or later .* Upgrade the gateway.* no route/);
+});
+
 await test("the next gateway of a list takes over", async () => {
   const listen = async (server: http.Server) => {
     await once(server.listen(0, "127.0.0.1"), "listening");

@@ -194,10 +194,10 @@ describe("a Queue", { concurrency: 4 }, () => {
     await new Queue("mail", { token }).send(1);
     assert.match(await tool("drmqctl", "topics describe mail"), /acked/);
     const code = `const task = new (require("drmq").App)().declare("a", { queue: "foreign" });
-      Promise.allSettled([task.send().catch(console.log), new Queue("foreign").send(1)]);`;
+      Promise.allSettled([task.send().catch(console.log), new Queue("foreign").send(1).catch(console.log)]);`;
     const sender = program(t, code, { DRMQ_TEST_URL: "", DRMQ_TOKEN: token });
     await sender.status;
-    for (const kind of ["GatewayError", "Warning"]) assert.match(sender.log, RegExp(`${kind}: .* drmqctl topics create foreign --partitions 1 --cleanup acked`));
+    assert.equal(sender.log.match(/GatewayError: .* drmqctl topics create foreign --partitions 1 --cleanup acked/g)?.length, 2);
   });
 
   it("declares only a group that it knows, and brings a deleted queue back with its policy", async (t) => {

@@ -146,7 +146,7 @@ class SentTask(SentJob, Generic[R]):
         except JobNotFound:
             return None
         except GatewayError as error:
-            if error.status not in (403, 501):  # the user may only send, or the brokers are older
+            if error.status != 403:  # the user may only send
                 raise
             return None
         return None if task == self._task else task
@@ -725,7 +725,7 @@ class App:
         if name not in self._queues:
             queue = self._new_queue(name)
             queue._limits = self._limits.setdefault(name, {})
-            queue._exempt_in, queue._has_tasks = None, True
+            queue._exempt_in = None
             self._queues[name] = queue
         return self._queues[name]
 
@@ -881,7 +881,7 @@ class App:
 
     def _call(self, task: Task[..., Any], job: Job) -> object:
         job._policy = task._policy
-        if job.attempt > (task._policy.attempts or job.attempt) and "attempt" in job._message:
+        if job.attempt > (task._policy.attempts or job.attempt):
             raise PermanentFailure(f"Task {task.name} has no attempt left. Its last worker died, or lost its lease")
         is_callback = bool(job._message["headers"]) and SUMMARY_HEADER in job.headers
         args, kwargs = task._arguments(job.data, is_callback)

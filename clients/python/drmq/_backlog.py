@@ -48,7 +48,7 @@ class Entry:
         return dict.fromkeys(("worker", "sent_at", "due_at", "started_at", "ended_at")) | {
             "job": self.position, "first_job": self.position, "state": self.state(), "task": task, "error": self.error,
             "attempts": self.attempt - (self.state() not in ("running", "done", "dead", "gone")), "retries": 0,
-            "snoozes": self.snoozes,
+            "snoozes": self.snoozes, "attempts_known": True,
         }
 
     def message(self) -> dict[str, Any]:

@@ -25,12 +25,7 @@ R_co = TypeVar("R_co", covariant=True)
 
 
 def post(queue: Queue, route: str, body: str, key: str | None = None) -> dict[str, Any]:
-    try:
-        return queue._request("POST", f"/consumer-groups/{quote(queue.group, safe='')}{queue._path}/{route}", body, key)
-    except GatewayError as error:
-        if error.status not in (404, 501):
-            raise
-        raise GatewayError(f"Batches need a newer gateway or cluster: {error}", error.status, error.problem) from error
+    return queue._request("POST", f"/consumer-groups/{quote(queue.group, safe='')}{queue._path}/{route}", body, key)
 
 
 def upload(queue: Queue, messages: Iterable[str], fields: dict[str, Any]) -> str:

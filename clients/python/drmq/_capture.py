@@ -225,10 +225,10 @@ class Capture:
                 return response
         if method == "PUT":
             self.record("schedule", queue, [request | {"name": unquote(path.rpartition("/")[2])}])
-        elif route:  # Django's back end recognizes a cluster with job ids by this field
+        elif route:
             text = "A Capture runs no jobs before run(), and then has only their results. Use a TemporaryNode for more"
             text = "The Capture has not recorded it" if route == "jobs/find" else text
-            raise (NotRun if response else GatewayError)(text, 404, {"complete_ms": 0})
+            raise (NotRun if response else GatewayError)(text, 404)
         return {}
 
     def call(self, task: Task[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -237,7 +237,7 @@ class Capture:
         value = encode(task._data(args[len(batch):], kwargs, [None] * len(batch)))
         headers = {KEEP_HEADER: "1"} if task._options.get("keep_result") is not None else {}
         message = {"partition": 0, "offset": 0, "delivery": self.attempt, "value": value, "headers": headers}
-        job = CapturingJob(task.queue, message | {"snoozes": self.snoozes})._begin()
+        job = CapturingJob(task.queue, message | {"attempt": self.attempt, "snoozes": self.snoozes})._begin()
         job._policy = task._policy
         values, named = task._arguments(job.data, len(batch))
 

@@ -24,13 +24,6 @@ class GatewayError(Error):
         self.retriable = status in (0, 408, 429) or (status >= 500 and status != 501)
 
 
-def explained(feature: str, error: GatewayError) -> GatewayError:
-    """Names the feature if the error says that the gateway or the cluster lacks it."""
-    if error.status != 501 and not (error.status == 400 and "unknown field" in str(error).lower()):
-        return error
-    return GatewayError(f"{feature} needs a newer gateway or cluster: {error}", error.status, error.problem)
-
-
 class JobFailed(Error):
     """The job is a dead letter. The message has the error of its last attempt."""
 

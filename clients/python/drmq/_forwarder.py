@@ -29,7 +29,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from ._election import FOLLOW_SECONDS, REGISTER_SECONDS, Election, add_sender, other_senders, secret
-from ._errors import GatewayError, explained
+from ._errors import GatewayError
 from ._gateway import backoff
 from ._log import log
 from ._outbox import JOB_BYTES_MAX, NAME_RULE, WAKE_SECONDS, is_queue_name
@@ -369,7 +369,7 @@ class Forwarder:
                 self._sender = self._post_report()["sender"]
                 add_sender(database, str(self._sender))
             except GatewayError as error:
-                if error.retriable and not self._sender:  # otherwise the cluster is older, or the user cannot send
+                if (error.retriable or error.status == 501) and not self._sender:  # otherwise the user cannot send
                     raise
             self._next_times["sender"] = time.monotonic() + (REGISTER_SECONDS if self._sender else 1)
 
@@ -435,7 +435,7 @@ class Forwarder:
             try:
                 return queue._gateway.once("GET", path, timeout=CLAIM_MS / 1000, headers=headers)
             except GatewayError as error:
-                if error.status not in (400, 403, 404, 501):
+                if error.status not in (400, 403, 404):
                     raise
                 if error.status == 403 and id != row.job_id:
                     raise
@@ -475,11 +475,11 @@ class Forwarder:
             if error.status not in (401, 403) and not isinstance(error.__cause__, ConnectionRefusedError):
                 for row in rows:
                     row.sent_ms = sent_ms
-            if error.status not in ROW_ERRORS and not (replaces and error.status == 501):
+            if error.status not in ROW_ERRORS:
                 raise
             if len(rows) == 1:
                 rows[0].sent_ms = None
-                return rows[0].hold(explained("The option replace", error) if replaces else error)
+                return rows[0].hold(error)
             half = len(rows) // 2
             self._send(queue, rows[:half], headers)
             return self._send(queue, rows[half:], headers)

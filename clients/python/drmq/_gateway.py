@@ -29,6 +29,7 @@ CONNECT_SECONDS = 3.0  # if there is another gateway to try
 SILENCE_SECONDS = 5  # likewise: how long its machine may leave packets unacknowledged
 RENEWAL_SECONDS = 60.0  # how long a token file may be late with its next token
 TOKEN = re.compile(r"drmq_[0-9a-f]{16}_\w+|eyJ[\w-]+\.[\w.-]+")  # given by mistake in place of its file's name
+LACKS = ("There is no route for ", 'Unknown field "')  # an old gateway's errors, since no response has its version
 
 Idle = list[tuple[http.client.HTTPConnection, int, float]]  # with the process id and the time of last use
 
@@ -180,6 +181,9 @@ class Endpoint:
             reply = None
         if not isinstance(reply, dict):
             raise GatewayError(f"The response from {self.url} has status {status} and is not a JSON object", status)
+        if status >= 300 and str(reply.get("detail")).startswith(LACKS):
+            text = f"This library needs DRMQ 0.10.0 or later at {self.url}. Upgrade the gateway, or check the URL"
+            raise GatewayError(f"{text}. {reply['detail']}", 501, reply)  # a 404 would pass for a missing job
         if status >= 300:
             raise GatewayError(reply.get("detail", f"Status {status} from {self.url}"), status, reply)
         return reply

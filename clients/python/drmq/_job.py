@@ -105,12 +105,12 @@ class Outcome(NamedTuple):
     is_single: bool = False  # after a rejected request, to find the job that caused it
     is_declined: bool = False  # a nack that uses no attempt
     is_excusable: bool = False  # a stop signal has reached the job's programs or its process
-    snooze_ms: int | None = None
+    is_snoozed: bool = False
 
     def end(self) -> str | None:
         """How the job's run has ended, if it counts as one."""
         if self.route == "nack" and not self.is_declined:
-            return "failed" if self.snooze_ms is None else "snoozed"
+            return "snoozed" if self.is_snoozed else "failed"
         return "succeeded" if self.route == "ack" else None
 
 
@@ -157,7 +157,7 @@ class Job:
         self.id = f"{message['partition']}:{message['offset']}"
         self.key: str | None = message.get("key")
         self.delivery: int = message["delivery"]
-        self.attempt: int = message.get("attempt", self.delivery)
+        self.attempt: int = message["attempt"]
         self.snoozes: int = message.get("snoozes") or 0
         self._message, self._serial = message, serial or next(serials)
 
@@ -168,7 +168,7 @@ class Job:
 
     @functools.cached_property
     def own_id(self) -> str | None:
-        """The id that it was sent with, as the tools show it. An older cluster does not report it."""
+        """The id that it was sent with, as the tools show it."""
         return self._message.get("id")
 
     @functools.cached_property
@@ -278,7 +278,7 @@ class Job:
             return self._success()
         if isinstance(error, Snooze):
             log.info("Job %s is snoozed for %g s", self, error.after_ms / 1000)
-            return Outcome("nack", f',"snooze":true,"delay_ms":{error.after_ms}', snooze_ms=error.after_ms)
+            return Outcome("nack", f',"snooze":true,"delay_ms":{error.after_ms}', is_snoozed=True)
         is_deliberate = isinstance(error, Retry | PermanentFailure | UnknownTask)
         return self._failure(error)._replace(is_excusable=not is_deliberate and is_from_stop(error))
 
@@ -290,8 +290,6 @@ class Job:
 
     def _decline(self, error: UnknownTask) -> Outcome:
         delay_ms = min(1000 << min(self.delivery, 20), DECLINE_MS_MAX)
-        if self.attempt > 1:  # an older gateway or cluster counts an attempt each time
-            delay_ms = max(delay_ms, self._policy.delay_ms(self.attempt, error) or 0)
         log.warning("Job %s is left to another worker, and is due again in %g s: %s", self, delay_ms / 1000, error)
         return Outcome("nack", f',"reason":{reason_json(str(error))},"delay_ms":{delay_ms}', is_declined=True)
 

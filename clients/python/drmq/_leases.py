@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 from urllib.parse import quote
 
-from ._errors import GatewayError, Retry, explained
+from ._errors import GatewayError
 from ._gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
 from ._health import CONNECTING
 from ._job import RELEASE, Job, Outcome, Policy, TaskJob
@@ -120,8 +120,7 @@ class LeaseHolder:
         self._requested = self._report_failures = 0  # the first counts the jobs that further receives have asked for
         self._pace = Pace()
         self._give_up = 0.0
-        self._sends_progress = True
-        self._sends_runs = self._has_lost_runs = self._logs_jobs = self._is_watched = False
+        self._has_lost_runs = self._logs_jobs = self._is_watched = False
         self._outage: str | None = CONNECTING  # according to the last request
         self._had_outage = threading.Event()  # since the last check of the schedules
         self._other_apps: set[str] = set()  # whose scheduled jobs it has received
@@ -376,6 +375,7 @@ class LeaseHolder:
         further: deque[threading.Thread] = deque()
         limits, kind = self._source.limits.get(queue, {}), TaskJob if self._source.task_attempts else Job
         request = self._identity() | {"max_attempts": self._source.attempts[queue], "wait_for_topic": True, **limits}
+        request["runs"] = []  # a gateway that reports no attempts rejects this field before it leases a job
 
         def receive_once(count: int, wait_ms: float) -> None:
             nonlocal failures, most, has_backlog
@@ -387,22 +387,17 @@ class LeaseHolder:
                 if self._stopping.is_set():
                     return
                 if not error.retriable:
-                    raise (explained(f"The limit of queue {queue}", error) if limits else error) from error.__cause__
+                    raise
                 self._warn("receive", error)
                 self._stopping.wait(backoff(failures))
                 failures += 1
                 return
             failures, messages, self._outage = 0, reply["messages"], None
             if messages:
-                self._sends_runs = bool(reply.get("history"))
-                is_limited = reply.get("limited", limits.get("queue_concurrency"))
-                (self._limited.add if is_limited else self._limited.discard)(queue)
+                (self._limited.add if reply.get("limited") else self._limited.discard)(queue)
             if has_backlog := len(messages) == count > 1:  # the jobs were there, so this was the time of a round trip
                 self._ahead_seconds = min(max(AHEAD_SECONDS, 2 * (time.monotonic() - begin)), WAITING_SECONDS / 2)
             self._log_notices(queue, notices, reply.get("paused"), reply.get("warning"))
-            if messages and "attempt" not in messages[0] and "old" not in notices:
-                notices["old"] = None
-                log.warning("The gateway is too old to report attempts, so job.attempt counts deliveries")
             if messages:
                 # After a crash, the next jobs are probably those of the same worker.
                 most = 1 if self._accept([kind(queue, message) for message in messages], begin) else LEASES_MAX
@@ -558,7 +553,7 @@ class LeaseHolder:
         path, headers = f"{self._path(queue)}/{outcome.route}", {"Drmq-Decline": "1"} if outcome.is_declined else {}
         if outcome.route == "nack" and self._source.task_attempts:  # one task's failures must not pause the others
             headers["Drmq-No-Breaker"] = "1"
-        runs = runs_field(jobs, jobs[0]._is_task) if self._sends_runs and outcome.end() else ""
+        runs = runs_field(jobs, jobs[0]._is_task) if outcome.end() else ""
         reply, self._outage = self._post_body(path, body, runs, timeout, headers), None
         if outcome.route == "nack" and "warning" in reply:
             log.warning("%s", reply["warning"])
@@ -575,9 +570,9 @@ class LeaseHolder:
         except GatewayError as error:
             if "stale" in error.problem:
                 return error.problem
-            if not runs or error.status not in (400, 413, 501):
+            if not runs or error.status != 413:
                 raise
-            reply = self._post_body(path, body, "", timeout, headers)  # this gateway may be an older one
+            reply = self._post_body(path, body, "", timeout, headers)
             if not self._has_lost_runs:
                 self._has_lost_runs = True
                 log.warning("The history lacks the tasks and times of some jobs: %s", error)
@@ -632,8 +627,6 @@ class LeaseHolder:
                 again, self._report_failures = outcome, self._report_failures + 1
             elif (outcome.has_results or outcome.has_follow_ups) and not error.retriable:
                 again = outcome._replace(is_single=True) if len(jobs) > 1 else self._unstored(jobs[0], error)
-            elif outcome.snooze_ms is not None and error.status in (400, 501):
-                again = outcome._replace(is_single=True) if len(jobs) > 1 else self._unsnoozed(jobs[0], outcome, error)
             else:
                 log.error("Cannot %s %d jobs, so they will run again: %s", outcome.route, len(jobs), error)
                 self._fail(error)
@@ -656,28 +649,17 @@ class LeaseHolder:
     def _unstored(self, job: Job, error: GatewayError) -> Outcome:
         job._policy = self._policy_of(job)
         what = "the jobs that it enqueued" if job._follow_up else "its result"
-        if job._follow_up and error.status == 400:
-            what += ", which may need a newer gateway"
         return job._failure(GatewayError(f"Cannot store {what}: {error}", error.status, error.problem))
-
-    def _unsnoozed(self, job: Job, outcome: Outcome, error: GatewayError) -> Outcome:
-        job._policy = self._policy_of(job)
-        log.error("Job %s uses an attempt: %s", job, reason := str(explained("Snooze", error)))
-        return job._failure(Retry(reason, after=f"{outcome.snooze_ms}ms"))
 
     def _extend(self, queue: str, jobs: list[Job]) -> bool:
         now, lease, fields = time.monotonic(), self._lease_ms / 1000, f',"lease_ms":{self._lease_ms}'
         progress = [job._progress for job in jobs]
-        if has_progress := self._sends_progress and any(progress):
+        if any(progress):
             fields += f',"progress":[{",".join(text or "null" for text in progress)}]'
         try:
             stale = set(self._post(queue, Outcome("extend", fields), jobs, min(RESPONSE_SECONDS, max(1, lease / 3))))
         except GatewayError as error:
-            if has_progress and error.status in (400, 501):
-                log.warning("The gateway or the cluster is too old to show progress: %s", error)
-                self._sends_progress = False
-            else:
-                self._warn("extend", error)
+            self._warn("extend", error)
             return False
         for job, text in zip(jobs, progress, strict=True):
             job._deadline, job._sent_progress = 0 if job in stale else now + lease, text
@@ -687,7 +669,7 @@ class LeaseHolder:
         lease, next_progress = self._lease_ms / 1000, 0.0
         while not self._ended.wait(tick_seconds(self._lease_ms)):
             now = time.monotonic()
-            if with_progress := self._sends_progress and now >= next_progress:
+            if with_progress := now >= next_progress:
                 next_progress = now + PROGRESS_SECONDS
             due: dict[str, list[Job]] = {}
             with self._lock:

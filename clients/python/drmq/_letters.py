@@ -61,7 +61,8 @@ def fits(raw: int, escaped: int) -> bool:
 
 def callback_for(template: Message, queue: str, letter: Message) -> Message:
     """`letter` is an item of the gateway's list of dead letters. The callback lacks what cannot be passed on."""
-    position, job = "{partition}:{offset}".format_map(letter["origin"]), TaskJob(queue, letter | {"delivery": 0})
+    position = "{partition}:{offset}".format_map(letter["origin"])
+    job = TaskJob(queue, letter | {"delivery": 0, "attempt": 0})
     dead = {
         "job": letter["value"], "queue": queue, "id": position, "own_id": letter.get("id"),
         "error": letter.get("error") or letter.get("stderr") or "", "attempts": letter["attempts"],
@@ -133,8 +134,8 @@ class LetterReader:
         if self._stopping.is_set():
             return
         if not error.retriable:
-            problem = "needs a newer gateway" if error.status in (404, 405) else "cannot read the dead letters"
-            raise GatewayError(f"on_dead in queue {self._queue} {problem}: {error}", error.status, error.problem)
+            text = f"on_dead in queue {self._queue} cannot read the dead letters: {error}"
+            raise GatewayError(text, error.status, error.problem)
         self._warn("watch for dead", error)
         self._stopping.wait(backoff(failures))
 

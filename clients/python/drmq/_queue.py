@@ -21,7 +21,7 @@ from typing import Any, TypeVar, cast
 from urllib.parse import quote
 
 from . import _monitor, _threads, _trace, _values
-from ._errors import Error, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout, explained
+from ._errors import Error, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout
 from ._gateway import POLL_SECONDS, Gateway
 from ._job import Backoff, Job, Policy
 from ._leases import Source
@@ -302,7 +302,7 @@ class SentJob:
         except GatewayError as error:
             if error.retriable:
                 raise
-            return info  # the user may not read it, or the cluster is older
+            return info  # the user may not read it
         if not runs or (run := runs[0])["outcome"] not in ("done", "dead"):
             return info
         return dataclasses.replace(
@@ -318,8 +318,7 @@ class SentJob:
             if error.status == 404:
                 raise JobNotFound(f"Job {self.id} of queue {self.queue.name} was not found: {error}") from error
             raise
-        reply |= {name: reply.get(name) or 0 for name in ("attempts", "snoozes")}
-        reply.setdefault("attempts_known", reply["attempts"] > 0 or reply["state"] not in ("done", "dead", "gone"))
+        reply["snoozes"] = reply["snoozes"] or 0
         fields = {name: reply[name] for name in JobInfo.__dataclass_fields__}
         for name in "sent_at", "due_at", "started_at", "ended_at":
             fields[name] = time_of(fields[name])
@@ -426,7 +425,7 @@ class Queue:
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
         test = os.environ.get(TEST_URL)
         self._exempt_in = test if test and self._own_gateway.is_local() and not is_importing() else None
-        self._is_exempt = self._has_tasks = self._has_warned = self._has_old_gateway = False
+        self._is_exempt = self._has_warned = False
         self._path = f"/topics/{quote(name, safe='')}"
         self._seconds = milliseconds("timeout", timeout) / 1000
         self._created_on: Gateway | None = None
@@ -517,23 +516,13 @@ class Queue:
     def _post_jobs(self, batch: list[str], query: str, replace: bool, has_ids: bool) -> dict[str, Any]:
         path, body = f"{self._path}/produce{query}", f"[{','.join(batch)}]"
         key = uuid.uuid4().hex if query or replace or not has_ids else None
-        try:
-            return self._produce(functools.partial(self._request, "POST", path, body, key))
-        except GatewayError as error:
-            if replace:
-                raise explained("The option replace", error) from None
-            if not query or error.status != 400 or "Idempotency-Key" not in str(error):
-                raise
-            if not self._has_old_gateway:
-                self._has_old_gateway = True
-                log.warning("Until the gateway is upgraded, a job with until_finished can be stored twice")
-            return self._request("POST", path, body)
+        return self._produce(functools.partial(self._request, "POST", path, body, key))
 
     def _chain(self, parent: Job, name: str, data: Any, options: Mapping[str, Any]) -> None:
         self._check_follows(parent._url_of and parent._url_of(parent.queue))
         with _trace.sending(name, self.name) as trace:
             message = message_of(NewJob(data, **options), False, self._result_group, trace)
-            if "due_at" in parent._message:  # the cluster has a history
+            if "due_at" in parent._message:  # the jobs of a Capture have no history
                 message.setdefault("headers", {})[_values.PARENT_HEADER] = f"{parent.queue}/{parent.id}"
             parent._add_follow_up("jobs", encode(message | {"topic": self.name}))
 
@@ -652,7 +641,7 @@ class Queue:
     def _post_topic(self) -> None:
         settings = {"num_partitions": 1, "cleanup": "acked"}
         if self._declared_group is not None:
-            with ignoring(400, 401, 403, 501):  # the user has no right on the group, or the cluster is older
+            with ignoring(401, 403):  # the user has no right on the group
                 headers = {"Drmq-Only-Sends": "1"} if self._only_sends else None
                 self._request("POST", self._path, encode(settings | {"group": self._declared_group}), headers=headers)
                 return
@@ -676,9 +665,7 @@ class Queue:
                 if lookup.status == 404:
                     fix = f"Create it with: drmqctl topics create {self.name} --partitions 1 --cleanup acked"
                     message = f"Queue {self.name} does not exist, and this user cannot create it. {fix}"
-                    if self._has_tasks:
-                        raise GatewayError(message, error.status, error.problem) from error
-                    log.warning("%s. Older brokers now create a topic that keeps finished jobs", message)
+                    raise GatewayError(message, error.status, error.problem) from error
         self._created_on = gateway
 
 

@@ -157,8 +157,6 @@ class Schedules:
             raise GatewayError(f"The name is used by another schedule, of queue {old['topic']}", 409)
         if (is_moved := old.get("topic", topic) != topic) and not moves:
             raise GatewayError(f"It still uses queue {old['topic']}. To move it, {PRUNE}", 409)
-        if not options["no_overlap"] and not old.get("no_overlap"):
-            options = options | {"no_overlap": None}  # an older gateway rejects the field
         has_copy = is_moved or copy in stored
 
         def put(target: str) -> None:

@@ -198,8 +198,6 @@ class Supervisor(LeaseHolder):
         self._schedules = message[1]
         gateway, *source, task_attempts, callbacks, policies, self._default_policy, self._has_outbox = message[2:]
         with self._lock:
-            if task_attempts == 1:  # an older cluster would fail the jobs fetched ahead if this process died
-                self._prefetch = 0
             self._policies = self._policies | policies
             if not self._is_loaded:
                 self._source = Source._make([Gateway(*gateway), *source, task_attempts, callbacks])

@@ -28,7 +28,7 @@ from ._leases import Source
 from ._log import log
 from ._queue import Capturing, JobInfo, NewJob, Queue, SentJob
 from ._soft_timeout import limited
-from ._values import decode_result, decode_text, encode, limits_of, milliseconds
+from ._values import decode_result, decode_text, encode, limits_of
 
 __all__ = ["Backend", "app"]
 
@@ -50,23 +50,7 @@ SEND_TIMEOUT = "5s"  # a view waits for this long
 
 T = TypeVar("T")
 
-upgraded_urls: set[str] = set()
 first_backends: "weakref.WeakValueDictionary[str, Backend]" = weakref.WeakValueDictionary()  # by alias
-
-
-def has_job_ids(queue: Queue) -> bool:
-    """Whether the cluster can find a job by its id. It cannot until an upgrade from 0.6 is complete."""
-    if queue._gateway.url not in upgraded_urls:
-        queue._create()
-        try:
-            queue._request("GET", f"{queue._path}/jobs/find?job=id:{uuid.uuid4()}")
-        except GatewayError as error:
-            if error.retriable:
-                raise
-            if "complete_ms" not in error.problem:
-                return False
-        upgraded_urls.add(queue._gateway.url)
-    return True
 
 
 def with_orm(function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
@@ -291,11 +275,11 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         unset |= {"status": Status.READY, "errors": [], "worker_ids": []} | ({"metadata": {}} if HAS_METADATA else {})
         return base.TaskResult(task=task, id=id, args=args, kwargs=kwargs, backend=self.alias, **unset | fields)
 
-    def _sender(self, task: Any, id: str | None, now: datetime) -> Any:
+    def _sender(self, task: Any, id: str, now: datetime) -> Any:
         options = {
             "priority": (task.priority >= 0) + (task.priority > 0) + (task.priority > 50),
             "delay": task.run_after and max(0, (task.run_after - now).total_seconds()), "keep_result": self._keep,
-            "headers": {ENQUEUED_HEADER: now.isoformat()} | ({ID_HEADER: id} if id else {}), "connection": False,
+            "headers": {ENQUEUED_HEADER: now.isoformat(), ID_HEADER: id}, "connection": False,
         }
         return Sender(self.app, task.func, task.module_path, task.queue_name, self.app._policy, options)
 
@@ -336,7 +320,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         def finish() -> None:
             try:
                 if not uses_outbox:
-                    self._send(result, data, is_deferred)
+                    self._send(result, data)
             except GatewayError as error:
                 if is_deferred:
                     log.critical(
@@ -353,20 +337,10 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             finish()
         return result
 
-    def _send(self, result: Any, data: dict[str, Any], is_id_known: bool) -> None:
-        task, now = result.task, timezone.now()
-        if has_job_ids(self.app.queue(task.queue_name)):
-            sender = self._sender(task, result.id, now)
-            sender._options["id"] = result.id  # also with ids_per_task
-            sender._send([data])
-        else:
-            sender = self._sender(task, result.id if is_id_known else None, now)
-            old_id = f"{task.queue_name}/{task.module_path}/{sender._send([data])[0].id}"
-            if not is_id_known:
-                assign(result, id=old_id)
-            elif self._keep is not None:
-                seconds = (sender._options["delay"] or 0) + milliseconds("keep_result", self._keep) / 1000
-                with_orm(caching.cache.set, f"drmq:{result.id}", old_id, seconds)
+    def _send(self, result: Any, data: dict[str, Any]) -> None:
+        sender = self._sender(result.task, result.id, now := timezone.now())
+        sender._options["id"] = result.id  # also with ids_per_task
+        sender._send([data])
         assign(result, enqueued_at=now)
 
     def _run(self, task: Any, job: Job, args: list[Any], kwargs: dict[str, Any]) -> dict[str, Any] | None:
@@ -482,7 +456,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                     if (info := queue.job(f"id:{id}").info()).task:
                         return queue, info.job, info.task, info
                 except (GatewayError, JobNotFound) as error:
-                    if isinstance(error, GatewayError) and error.status not in (400, 501):
+                    if isinstance(error, GatewayError) and error.status != 400:
                         raise
             old_id = with_orm(caching.cache.get, f"drmq:{id}", "")
         if match := re.fullmatch(r"([^/]+)/([\w.]+)/([0-9]+:[0-9]+|[0-9a-f]{32})", old_id):

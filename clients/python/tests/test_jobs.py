@@ -271,6 +271,11 @@ def test_the_next_gateway_of_a_list_takes_over(drmq_node: TemporaryNode) -> None
     assert subprocess.check_output(["drmq-recv", "q", "-e"], timeout=WAIT) == b"1\n"
 
 
+def test_a_missing_route_is_not_taken_for_a_missing_job(drmq_node: TemporaryNode) -> None:
+    with pytest.raises(drmq.GatewayError, match=r"0\.10\.0 or later .* Upgrade the gateway.* no route"):
+        drmq.Queue("q", url=f"{drmq_node.url}/other").job("a").info()
+
+
 def test_a_distant_worker_has_several_requests_in_flight(queue: drmq.Queue, monkeypatch: pytest.MonkeyPatch) -> None:
     once, in_flight, overlapping, seen = drmq._gateway.Gateway.once, list[str](), set(), list[int]()
 

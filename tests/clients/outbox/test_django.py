@@ -174,14 +174,17 @@ def test_a_snooze_is_no_failure_and_the_settings_limit_a_queue(site, drmq_node):
         drmq.django.Backend("wrong", {"OPTIONS": {"limits": {"rate": "1/s"}}})
 
 
-def test_the_ids_of_earlier_versions_resolve_and_older_clusters_work(site, work, monkeypatch):
-    monkeypatch.setattr(drmq.django, "has_job_ids", lambda queue: False)
+def test_the_jobs_and_ids_of_earlier_versions_resolve(site, work, drmq_node):
+    """Those jobs have no id. The cache led from the id of a deferred task to its position."""
+    plain, deferred = "default/site_tasks.double/0:0", "default-" + 32 * "a"
+    for n, headers in (1, {}), (2, {"django-task-id": deferred}):
+        headers["django-enqueued-at"] = "2026-01-01T00:00:00+00:00"
+        data = {"task": "site_tasks.double", "args": [n], "kwargs": {}}
+        drmq_node.queue("default").send(data, headers=headers, keep_result="1h")
+    cache.set(f"drmq:{deferred}", "default/site_tasks.double/0:1")
     work("default")
-    plain = site.double.enqueue(1)
-    with transaction.atomic():
-        deferred = site.double.enqueue(2)
-    assert plain.id == "default/site_tasks.double/0:0"
-    assert [finished(one).return_value for one in (plain, deferred)] == [[2, plain.id], [4, deferred.id]]
+    results = [finished(site.double.get_result(id)).return_value for id in (plain, deferred)]
+    assert results == [[2, plain], [4, deferred]]
     cache.set("drmq:" + 32 * "b", "0:1")
     assert site.double.get_result("default/site_tasks.double/" + 32 * "b").args == [2]
 

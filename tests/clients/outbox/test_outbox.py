@@ -435,14 +435,9 @@ def test_a_replacing_row_waits_for_an_earlier_one_that_is_claimed(forwarder, sql
 
 
 @direct
-def test_the_golden_replacing_rows_are_held_until_the_cluster_is_upgraded(forwarder, postgres, proxy, sql, command):
+def test_the_golden_replacing_rows_are_forwarded(forwarder, postgres, sql):
     postgres.psql((ROOT / "tests/golden/outbox/replace.sql").read_text())
-    proxy.fault = 501
-    forwarder(proxy.url)
-    until(lambda: sql("SELECT count(due_ms) FROM drmq_outbox") == [(0,)], WAIT)
-    assert ["replace needs a newer" in row["error"] for row in listed(command)] == [True, True]
-    proxy.fault = None
-    assert run(*command, "--outbox", "retry").returncode == 0
+    forwarder()
     drained(sql)
     assert tool("drmq-recv golden -g workers -n 1") == '"last"\n'
 
@@ -865,16 +860,6 @@ def test_the_last_replacing_row_wins_if_only_the_key_of_the_first_is_forgotten(f
     forwarder()
     drained(sql)
     assert tool("drmq-recv q -g workers -e") == "last\n"
-
-
-@pytest.mark.parametrize("node", [["--set=cluster.feature_level=12"]], indirect=True, ids=[""])
-def test_a_replacing_row_is_recognized_before_the_feature_level_rises(forwarder, proxy, sql):
-    insert_replacing(sql, "once")
-    interrupt(forwarder, proxy, sql, "after")
-    drmq.Queue("q").send(2, id="reindex", replace=True)
-    forwarder()
-    drained(sql)
-    assert tool("drmq-recv q -g workers -e") == "2\n"
 
 
 @pooled

@@ -86,15 +86,26 @@ def test_odd_tasks_are_reported_too(w, log):
 
 
 @case(["python", "node"])
-def test_an_older_gateway_behind_the_same_address_still_gets_the_acknowledgement(w, log, serve):
-    def balance(request, body):
-        if "runs" in json.loads(body):
-            return 400, b'{"detail": "Unknown field runs"}'
+def test_an_acknowledgement_that_is_too_large_with_its_runs_is_sent_without(w, log, serve):
+    def limit(request, body):
+        if json.loads(body).get("runs"):
+            return 413, b'{"detail": "Too large"}'
         headers = {name: value for name, value in request.headers.items() if name.startswith("Drmq")}
         with urllib.request.urlopen(urllib.request.Request(w.node.url + request.path, body, headers)) as response:
             return response.status, response.read()
 
-    w.start(DRMQ_URL=f"http://{serve(balance)}")
+    w.start(DRMQ_URL=f"http://{serve(limit)}")
     for _ in range(3):
         w.still_works()
     assert log().count("The history lacks") == 1
+
+
+@case(["python", "node", "python_plain", "node_plain"])
+def test_a_worker_refuses_a_gateway_that_has_no_history(w, log, serve):
+    def respond(request, body):
+        is_known = "runs" not in json.loads(body)
+        return (200, b'{"messages": []}') if is_known else (400, b'{"detail": "Unknown field \\"runs\\"."}')
+
+    w.start(DRMQ_URL=f"http://{serve(respond)}")
+    assert w.status() != 0
+    assert "needs DRMQ 0.10.0 or later" in log()
