@@ -15,7 +15,6 @@
 #include "base/logging.h"
 #include "base/messages.h"
 #include "base/optional-file.h"
-#include "state/cluster/cluster.h"
 
 #define WARNING_USEC (10 * USEC_PER_SEC)
 #define RENEWAL_WARNING_USEC (3600 * USEC_PER_SEC)
@@ -175,9 +174,6 @@ static const char *check_files(const struct config *c, const struct files *f, bo
                 return "tls.node_ca_file is set, but tls.certificate_file is not";
         if (f->node_ca && !has_secret)
                 return "tls.node_ca_file needs a cluster secret too (cluster.secret_file)";
-        if (f->node_ca && c->broker.feature_level > 0 &&
-            c->broker.feature_level < FEATURE_LEVEL_ENCRYPTION)
-                return "tls.node_ca_file needs feature level 7 (cluster.feature_level)";
         if (!f->certificate && f->key)
                 return "tls.key_file is set, but tls.certificate_file is not";
         if (c->broker.requires_tls && !first_tls_address(c))

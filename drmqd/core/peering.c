@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
+#include "base/feature-level.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
 #include "drmqd/core/cluster/mesh.h"
@@ -65,14 +66,6 @@ static enum room first_room(const struct broker *b) {
                 while (room < _ROOM_MAX && !shard_log_has_room(b->shards[i]->log, room, 0))
                         room++;
         return room;
-}
-
-/* An older node reports no room for messages within its reserve. */
-static enum room first_room_of(const Drmq__Proto__PeerPing *ping) {
-        if (!ping->is_below_reserve)
-                return ROOM_ORDINARY;
-        return ping->first_room > 0 ? (enum room) MIN(ping->first_room, (uint32_t) _ROOM_MAX)
-                                    : ROOM_LEASES;
 }
 
 /* How many replicas are damaged here, and not about to be whole; which, where @ret is not NULL. */
@@ -225,7 +218,10 @@ static int on_ping(void *userdata, uint64_t node_id, uint64_t incarnation, struc
                                            peers_has_moved(b->peers, s->node_id) ||
                                                    broker_slow_mark(b, s->node_id));
                 shard_on_damage(s, node_id, incarnation, says_damaged(ping, s->number));
-                if (shard_on_space(s, node_id, incarnation, first_room_of(ping)))
+                if (shard_on_space(s,
+                                   node_id,
+                                   incarnation,
+                                   (enum room) MIN(ping->first_room, (uint32_t) _ROOM_MAX)))
                         drive_touch(b->drive);
         }
         for (size_t i = 0; i < ping->n_compaction; i++)
@@ -279,10 +275,6 @@ static void on_room(void *userdata, uint64_t node_id, uint64_t incarnation, uint
 
 /* Shard 0 may say so later than the log of a shard: it may be that very node that is needed to go
  * on. */
-static uint64_t feature_level(void *userdata) {
-        return broker_metadata_state(userdata)->cluster.feature_level;
-}
-
 static bool is_member(void *userdata, uint64_t node_id, uint64_t incarnation) {
         const struct broker *b = userdata;
 
@@ -327,7 +319,6 @@ static const struct peers_events peers_events = {
         .on_room = on_room,
         .on_refused = on_refused,
         .is_member = is_member,
-        .feature_level = feature_level,
         .needs_link = needs_link,
         .is_reported_up = is_reported_up,
         .on_event_done = on_event_done,
@@ -429,9 +420,8 @@ int peering_open(struct broker *b, const struct broker_config *config, char **re
                 .secret = config->secret,
                 .secret_bytes = config->secret_bytes,
                 .must_have_secret = config->must_have_secret,
-                .verifies_nodes = config->verifies_nodes,
                 .whole_bytes = config->peer_whole_bytes,
-                .feature_level_min = FEATURE_LEVEL_MIN,
+                .feature_level_min = FEATURE_LEVEL_FLOOR,
                 .feature_level_max = config->feature_level > 0 ? (uint32_t) config->feature_level
                                                                : FEATURE_LEVEL_MAX,
                 .tracer = b->tracer,

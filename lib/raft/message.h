@@ -82,6 +82,6 @@ struct raft_message {
         uint64_t commit_index;
         /* HEARTBEAT and its answer: the round of reads. READ_INDEX and its answer: the asker's
          * token. APPEND_ANSWER where refused: the previous index that was. TIMEOUT_NOW and VOTE: enum
-         * raft_reason, which nodes before version 0.7.0 ignore. */
+         * raft_reason. */
         uint64_t round;
 };

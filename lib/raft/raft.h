@@ -146,7 +146,7 @@ usec_t raft_deadline(const struct raft *r);
 
 /* Which members a leader may send slow heartbeats to while they have the whole log (quiet.c). */
 enum raft_quiet {
-        RAFT_QUIET_NONE, /* the default; older versions reject such heartbeats */
+        RAFT_QUIET_NONE, /* the default */
         RAFT_QUIET_LEARNERS,
         RAFT_QUIET_ALL,
 };

@@ -25,9 +25,7 @@ static void fuzz_hello(const uint8_t *data, size_t n) {
         assert(peer_hello_pack(&first, &w) == 0);
         assert(peer_hello_unpack((struct slice){ .data = w.data, .size = w.size }, &second) == 0);
         assert(first.node_id == second.node_id && first.incarnation == second.incarnation);
-        assert(first.lane == second.lane && first.has_proof == second.has_proof);
-        assert(first.has_trimmed_proof == second.has_trimmed_proof);
-        assert(memcmp(first.trimmed_proof, second.trimmed_proof, AUTH_PROOF_BYTES) == 0);
+        assert(first.lane == second.lane && first.encrypts == second.encrypts);
         assert(streq(first.address, second.address) && streq(first.version, second.version));
         assert(memcmp(first.nonce, second.nonce, sizeof(first.nonce)) == 0);
         byte_writer_done(&w);

@@ -9,7 +9,6 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/peer/peer-internal.h"
-#include "state/cluster/cluster.h"
 #include "tests/sim/world/world.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
@@ -160,7 +159,6 @@ static void fuzz_connection(const uint8_t *data, size_t n, bool has_secret) {
         if (has_secret) {
                 config.secret = secret;
                 config.secret_bytes = strlen(secret);
-                config.feature_level_max = FEATURE_LEVEL_ENCRYPTION;
         }
         config.io = sim_process_io(mine);
         if (peers_new(&config, &events, &node, &node.peers) < 0 ||

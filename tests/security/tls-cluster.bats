@@ -94,37 +94,16 @@ knows_all() { # ADDRESS
         cluster_wait_healthy
 }
 
-@test "links become encrypted with feature level 7, after which the old handshake is rejected" {
+@test "links are encrypted if the nodes have a secret" {
         local i
 
-        cluster_start 3 "${secret[@]}" --set cluster.feature_level=6
+        cluster_start 3
         is_readable_on_links before
         [ "$(cat readable)" = yes ]
 
-        # The other two dial node 1, which has lost its disk and so does not know the cluster's level.
-        cluster_kill 1
-        cluster_wipe 1
-        cluster_node_start 1 --peers "$(cluster_peers_of 1)" "${secret[@]}"
+        for i in 1 2 3; do cluster_kill "$i" TERM; done
+        for i in 1 2 3; do cluster_node_start "$i" --peers "$(cluster_peers_of "$i")" "${secret[@]}"; done
         cluster_wait_healthy
-        for i in 2 3; do
-                restart "$i" "${secret[@]}"
-                cluster_wait_healthy
-        done
-        cluster_until 20 grep -q 'All nodes support feature level 14' "$cluster"/[123]/log
-        drmqctl topics create later
-        cluster_until 20 drmqctl -b "$(cluster_address 1)" topics describe later
         is_readable_on_links after
         [ "$(cat readable)" = no ]
-
-        cluster_add_node 4
-        cluster_node_start 4 --join "$(cluster_address 1)" "${secret[@]}" --set cluster.feature_level=6
-        says_in_log 4 "it cannot encrypt its links, which the cluster's feature level requires"
-}
-
-@test "a new cluster never offers the old handshake" {
-        cluster_add_node 1
-        cluster_add_node 2
-        cluster_node_start 1 --peers "2:127.0.0.1:$(cluster_ports 1)" "${secret[@]}"
-        cluster_node_start 2 --peers "$(cluster_peers_of 2)" "${secret[@]}" --set cluster.feature_level=6
-        says_in_log 2 'it cannot encrypt its links, and this new node does not know of an old member'
 }

@@ -31,17 +31,14 @@ static struct link *incumbent_of(const struct link *l) {
                        : NULL;
 }
 
-/* Older versions send no run id, and a machine that was cloned with its memory keeps it. A second CONTROL lane is
- * therefore always probed. */
+/* A machine that was cloned with its memory keeps its run id. A second CONTROL lane is therefore always probed. */
 static bool is_same_process(const struct link *a, const struct link *b) {
-        return a->theirs.run_id == b->theirs.run_id &&
-               (a->theirs.run_id != 0 || streq(a->theirs.address, b->theirs.address));
+        return a->theirs.run_id == b->theirs.run_id;
 }
 
 bool clone_hold(struct link *l) {
         struct link *other = incumbent_of(l);
         const usec_t now = io_now(l->peers->io);
-        usec_t wait_usec = PROBE_USEC;
 
         if (!other || (l->lane != PEER_CONTROL && is_same_process(l, other)) ||
             (l->lane == PEER_ASK && l->is_dialed))
@@ -52,12 +49,10 @@ bool clone_hold(struct link *l) {
                 return true;
         }
 
-        if (other->theirs.run_id == 0)
-                wait_usec += PEER_PING_USEC; /* it answers only with its next regular ping */
         l->stage = LINK_HELD;
         l->held_usec = now;
         link_probe(other);
-        if (io_timer_set(l->peers->io, &l->timer, usec_add(now, wait_usec)) < 0)
+        if (io_timer_set(l->peers->io, &l->timer, usec_add(now, PROBE_USEC)) < 0)
                 link_end(l, -ENOMEM, "out of memory for a timer");
         return true;
 }
@@ -75,8 +70,7 @@ void clone_on_timeout(struct link *l) {
 /* I3. Uptimes are compared, because the wall clock of a cloned machine is often wrong. A process that only
  * asks cannot take over, because it may be at an address that nobody dials. */
 static bool has_started_first(const struct link *l, const struct link *other) {
-        return l->lane != PEER_ASK && l->theirs.run_id != 0 && other->theirs.run_id != 0 &&
-               !is_same_process(l, other) &&
+        return l->lane != PEER_ASK && !is_same_process(l, other) &&
                l->theirs.uptime_usec > usec_add(other->theirs.uptime_usec,
                                                 usec_sub(l->hello_usec, other->hello_usec));
 }

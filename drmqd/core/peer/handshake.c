@@ -6,12 +6,12 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/feature-level.h"
 #include "base/text/format.h"
 #include "log/datadir.h"
 #include "proto/drmq.pb-c.h"
 #include "proto/message.h"
 
-#define LABEL "DRMQ peer 1 "
 #define BOUND_LABEL "DRMQ peer 2 "
 #define CLUSTER_TEXT_MAX (8 + 2 * PEER_CLUSTER_ID_BYTES + 1)
 
@@ -36,11 +36,6 @@ int peer_hello_pack(const struct peer_hello *h, struct byte_writer *w) {
         m.encrypts = h->encrypts;
         m.run_id = h->run_id;
         m.uptime_usec = h->uptime_usec;
-        if (h->has_proof)
-                m.proof = (ProtobufCBinaryData){ sizeof(h->proof), (uint8_t *) h->proof };
-        if (h->has_trimmed_proof)
-                m.trimmed_proof = (ProtobufCBinaryData){ sizeof(h->trimmed_proof),
-                                                         (uint8_t *) h->trimmed_proof };
         return message_pack(&m, w);
 }
 
@@ -70,8 +65,6 @@ int peer_hello_unpack(struct slice header, struct peer_hello *ret) {
                 return r;
 
         is_good = m->cluster_id.len == sizeof(h.cluster_id) && m->nonce.len == sizeof(h.nonce) &&
-                  (m->proof.len == 0 || m->proof.len == sizeof(h.proof)) &&
-                  (m->trimmed_proof.len == 0 || m->trimmed_proof.len == sizeof(h.trimmed_proof)) &&
                   m->node_id > 0 && m->lane < _PEER_LANE_MAX && m->feature_level_min > 0 &&
                   m->feature_level_min <= m->feature_level_max &&
                   take_text(h.address, PEER_ADDRESS_MAX, m->address) &&
@@ -89,54 +82,10 @@ int peer_hello_unpack(struct slice header, struct peer_hello *ret) {
                 h.encrypts = m->encrypts;
                 h.run_id = m->run_id;
                 h.uptime_usec = m->uptime_usec;
-                h.has_proof = m->proof.len > 0;
-                if (h.has_proof)
-                        memcpy(h.proof, m->proof.data, sizeof(h.proof));
-                h.has_trimmed_proof = m->trimmed_proof.len > 0;
-                if (h.has_trimmed_proof)
-                        memcpy(h.trimmed_proof, m->trimmed_proof.data, sizeof(h.trimmed_proof));
                 *ret = h;
         }
         message_free(m);
         return is_good ? 0 : -EBADMSG;
-}
-
-static void put_hello(struct byte_writer *w, const struct peer_hello *h) {
-        byte_writer_bytes(w, h->cluster_id, sizeof(h->cluster_id));
-        byte_writer_le64(w, h->node_id);
-        byte_writer_le64(w, h->incarnation);
-        byte_writer_u8(w, (uint8_t) h->lane);
-        byte_writer_le32(w, h->feature_level_min);
-        byte_writer_le32(w, h->feature_level_max);
-        byte_writer_string(w, h->address);
-        byte_writer_string(w, h->version);
-}
-
-int peer_proof_make(const void *secret,
-                    size_t secret_bytes,
-                    enum peer_side side,
-                    const struct peer_hello *dialing,
-                    const struct peer_hello *accepting,
-                    uint8_t ret[static AUTH_PROOF_BYTES]) {
-        const char *role = side == PEER_ACCEPTS ? LABEL "accepts" : LABEL "dials";
-        struct byte_writer w;
-        int r;
-
-        assert(secret);
-        assert(dialing);
-        assert(accepting);
-
-        byte_writer_init(&w, 0);
-        byte_writer_bytes(&w, role, strlen(role));
-        byte_writer_bytes(&w, dialing->nonce, sizeof(dialing->nonce));
-        byte_writer_bytes(&w, accepting->nonce, sizeof(accepting->nonce));
-        put_hello(&w, dialing);
-        put_hello(&w, accepting);
-        r = byte_writer_result(&w);
-        if (r >= 0)
-                r = auth_hmac_sha256(secret, secret_bytes, w.data, w.size, ret);
-        byte_writer_done(&w);
-        return r;
 }
 
 int peer_hello_digest(const void *header, size_t n, uint8_t ret[static AUTH_PROOF_BYTES]) {
@@ -191,6 +140,33 @@ static void _printf_(2, 3) say(char *dest, const char *format, ...) {
         va_end(ap);
 }
 
+bool peer_levels_overlap(const struct peer_hello *a, const struct peer_hello *b, char *dest) {
+        const struct peer_hello *low = a->feature_level_max < b->feature_level_max ? a : b;
+        const struct peer_hello *high = low == a ? b : a;
+
+        if (low->feature_level_max >= high->feature_level_min)
+                return true;
+
+        say(dest,
+            "Node %" PRIu64 " (version %s) supports feature levels %u to %u, but node %" PRIu64
+            " (version %s) supports %u to %u: they have no level in common. "
+            "If cluster.feature_level limits node %" PRIu64
+            ", remove that setting and restart it. Otherwise %s",
+            low->node_id,
+            low->version,
+            low->feature_level_min,
+            low->feature_level_max,
+            high->node_id,
+            high->version,
+            high->feature_level_min,
+            high->feature_level_max,
+            low->node_id,
+            low->feature_level_max < FEATURE_LEVEL_FLOOR
+                    ? "stop all nodes and upgrade them together, or first upgrade one node at a time to version 0.10.0"
+                    : "upgrade it");
+        return false;
+}
+
 enum drmq_error peer_judge(const struct peer_hello *mine,
                            const struct peer_hello *theirs,
                            const struct peer_knowledge *known,
@@ -220,23 +196,6 @@ enum drmq_error peer_judge(const struct peer_hello *mine,
                     theirs->incarnation == mine->incarnation
                             ? "the node connected to itself"
                             : "each node of a cluster needs a unique ID (--node-id)");
-                return DRMQ_ERROR_NOT_PERMITTED;
-        }
-
-        if (theirs->feature_level_max < mine->feature_level_min ||
-            theirs->feature_level_min > mine->feature_level_max) {
-                say(dest,
-                    "Node %" PRIu64
-                    " (version %s) supports feature levels %u to %u, but node %" PRIu64
-                    " (version %s) supports %u to %u: they have no level in common",
-                    theirs->node_id,
-                    theirs->version,
-                    theirs->feature_level_min,
-                    theirs->feature_level_max,
-                    mine->node_id,
-                    mine->version,
-                    mine->feature_level_min,
-                    mine->feature_level_max);
                 return DRMQ_ERROR_NOT_PERMITTED;
         }
 

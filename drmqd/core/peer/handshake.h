@@ -5,21 +5,10 @@
  * What two nodes say of themselves when they meet, what they prove, and whether they go together.
  * Pure: link.h carries it.
  *
- * A proof is HMAC-SHA256 with the cluster secret over these bytes, in this order:
- *
- *     "DRMQ peer 1 " and "accepts" or "dials"      whose proof it is
- *     nonce of the dialing, of the accepting side  32 bytes each, random, one for each connection
- *     hello of the dialing, of the accepting side  each: cluster id 16, node id 8, incarnation 8,
- *                                                  lane 1, lowest and highest feature level 4 each,
- *                                                  address and version (length as LEB128, bytes)
- *
- * So a proof is of use for this connection, this role and these two alone: one that was heard before
- * has another nonce, and one's own, sent back, has the other role. What is proved is who speaks when
- * the connection begins; what follows is neither encrypted nor signed.
- *
- * That is the old handshake. An encrypted link has a bound proof instead, which is taken over
- * "DRMQ peer 2 ", the role, the binding of the TLS session, and the digests of both hellos as they were
- * sent. Someone in the middle has two sessions with different bindings, and so cannot relay it.
+ * A proof is HMAC-SHA256 with the cluster secret over "DRMQ peer 2 ", the role ("accepts" or "dials"),
+ * the binding of the TLS session, and the digests of both hellos as they were sent. So it is valid
+ * only for this connection, this role and these two nodes. Someone in the middle has two sessions
+ * with different bindings, and so cannot relay it.
  */
 
 #include "auth/auth.h"
@@ -54,7 +43,7 @@ struct peer_hello {
         uint64_t node_id;
         uint64_t incarnation;
         enum peer_lane lane;
-        uint64_t run_id; /* of the process; 0: it is an older version */
+        uint64_t run_id; /* of the process */
         usec_t uptime_usec;
         uint32_t feature_level_min, feature_level_max;
         uint8_t nonce[PEER_NONCE_BYTES];
@@ -62,25 +51,13 @@ struct peer_hello {
         char listen_ip[IO_REMOTE_MAX]; /* endpoints.h; may be empty */
         struct node_labels labels;
         char version[PEER_VERSION_MAX + 1];
-        bool encrypts;
-        bool has_proof;
-        uint8_t proof[AUTH_PROOF_BYTES];
-        bool has_trimmed_proof; /* made with the trimmed secret (link.h) */
-        uint8_t trimmed_proof[AUTH_PROOF_BYTES];
+        bool encrypts; /* it has a cluster secret */
 };
 
 /* The header of PEER_HELLO. Return: 0; -ENOMEM. */
 int peer_hello_pack(const struct peer_hello *h, struct byte_writer *w);
 /* Return: 0; -EBADMSG malformed, or a node id of 0; -ENOMEM. */
 int peer_hello_unpack(struct slice header, struct peer_hello *ret);
-
-/* Return: 0; -ENOMEM. */
-int peer_proof_make(const void *secret,
-                    size_t secret_bytes,
-                    enum peer_side side,
-                    const struct peer_hello *dialing,
-                    const struct peer_hello *accepting,
-                    uint8_t ret[static AUTH_PROOF_BYTES]);
 
 /* Return: 0; -ENOMEM. */
 int peer_hello_digest(const void *header, size_t n, uint8_t ret[static AUTH_PROOF_BYTES]);
@@ -91,6 +68,10 @@ int peer_bound_proof_make(const void *secret,
                           const uint8_t dialing_digest[static AUTH_PROOF_BYTES],
                           const uint8_t accepting_digest[static AUTH_PROOF_BYTES],
                           uint8_t ret[static AUTH_PROOF_BYTES]);
+
+/* If the two nodes have no feature level in common, returns false and writes the reason and the remedy to @dest, which
+ * has PEER_REFUSAL_MAX bytes. The text names the node with the lower levels first, so both nodes report the same. */
+bool peer_levels_overlap(const struct peer_hello *a, const struct peer_hello *b, char *dest);
 
 /* What we know of the other one beside its hello. */
 struct peer_knowledge {
@@ -107,8 +88,8 @@ struct peer_knowledge {
  * Two of one cluster do, where the incarnation is the one that is known; so do two of which one
  * belongs to none, for the BULK lane.
  *
- * Return: DRMQ_ERROR_NONE; NOT_PERMITTED the same node id, or no feature level that both have;
- * WRONG_CLUSTER; REMOVED; WRONG_INCARNATION; UNBORN not for this lane.
+ * Return: DRMQ_ERROR_NONE; NOT_PERMITTED the same node id; WRONG_CLUSTER;
+ * REMOVED; WRONG_INCARNATION; UNBORN not for this lane.
  */
 enum drmq_error peer_judge(const struct peer_hello *mine,
                            const struct peer_hello *theirs,

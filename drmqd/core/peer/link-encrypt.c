@@ -1,81 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The encrypted part of a link's handshake, between the hellos and the verdicts (link.h), and the
- * decision whether a node may still use the old handshake.
+ * The encrypted part of a link's handshake, between the hellos and the verdicts (link.h).
  *
  *  I1  The accepting node sends nothing that depends on the secret before it has verified the
- *      dialing node's proof. Only the old handshake does, so it is offered only if old nodes may exist.
+ *      dialing node's proof.
  *  I2  No byte that arrived before TLS started is interpreted after it.
- *  I3  Two nodes that can encrypt never use the old handshake with each other: its proofs cover the
- *      feature levels, which tell them so.
  */
 
 #include "base/alloc.h"
 #include "drmqd/core/peer/peer-internal.h"
 #include "proto/drmq.pb-c.h"
 #include "proto/message.h"
-#include "auth/rotation.h"
-#include "state/cluster/cluster.h"
 
 #define SECRET_DIFFERS                                                                               \
         "its cluster secret differs from this node's (cluster.secret_file); a node that has missed " \
         "a rotation needs \"drmqctl cluster join\" again, or a copy of that file"
 
-/* The feature level that the cluster has logged, or 0 if this node does not know it yet. */
-static uint64_t logged_level(const struct peers *p) {
-        return p->events->feature_level ? p->events->feature_level(p->userdata) : 0;
-}
-
-/* A node that has no log yet cannot tell an old member from a stranger. So it connects to the member's
- * configured address, where an old node proves itself first: link_check_old(). */
-static void probe(struct peers *p, uint64_t node_id) {
-        struct peer *peer = peers_find(p, node_id);
-
-        if (peer && peer->is_listed && peer->address_text && !peer->links[PEER_ASK] &&
-            link_dial(p, peer, PEER_ASK, &peer->links[PEER_ASK]) >= 0)
-                peer->links[PEER_ASK]->is_probe = true;
-}
-
-/* The reasons that hold whichever side has dialed. */
-static const char *why_not_old(const struct link *l) {
-        if (l->theirs.feature_level_max >= FEATURE_LEVEL_ENCRYPTION) /* I3 */
-                return l->is_dialed ? "it can encrypt, but was made to use the old handshake"
-                                    : "it has no cluster secret, but this node requires one "
-                                      "(cluster.secret_file)";
-        if (l->peers->verifies_nodes)
-                return "it cannot encrypt its links, but this node requires a certificate "
-                       "(tls.node_ca_file)";
-        return NULL;
-}
-
-const char *link_check_old(struct link *l) {
-        struct peers *p = l->peers;
-        const char *why = l->mine.encrypts ? why_not_old(l) : NULL;
-        uint64_t level;
-
-        if (!l->mine.encrypts || why)
-                return why;
-        if (l->is_dialed) {
-                p->has_met_old_node = true;
-                return NULL; /* peer_judge() compares the levels */
-        }
-
-        level = logged_level(p); /* I1 */
-        if (level >= FEATURE_LEVEL_ENCRYPTION)
-                return "it cannot encrypt its links, which the cluster's feature level requires; "
-                       "upgrade it, and do not lower cluster.feature_level";
-        if (level > 0 || p->has_met_old_node)
-                return NULL;
-        probe(p, l->theirs.node_id);
-        return "it cannot encrypt its links, and this new node does not know of an old member yet; "
-               "if that persists, start the new node once with cluster.feature_level=6";
-}
-
 static int make_proof(const struct link *l, enum peer_side side, bool is_other, uint8_t *ret) {
         const struct peers *p = l->peers;
 
-        return peer_bound_proof_make(is_other ? p->other_secret : p->secret + p->trimmed_offset,
-                                     is_other ? p->other_secret_bytes : p->trimmed_bytes,
+        return peer_bound_proof_make(is_other ? p->other_secret : p->secret,
+                                     is_other ? p->other_secret_bytes : p->secret_bytes,
                                      side,
                                      l->stream->binding,
                                      l->is_dialed ? l->my_digest : l->their_digest,
@@ -131,7 +76,7 @@ int peers_set_secret(struct peers *p, bool is_other, const uint8_t *secret, size
         uint8_t **bytes = is_other ? &p->other_secret : &p->secret, *copy;
         size_t *n_bytes = is_other ? &p->other_secret_bytes : &p->secret_bytes, offset = 0;
 
-        if (secret && is_other) {
+        if (secret) {
                 n = auth_secret_trim(secret, n, &offset);
                 secret += offset;
         }
@@ -142,13 +87,11 @@ int peers_set_secret(struct peers *p, bool is_other, const uint8_t *secret, size
                 return -ENOMEM;
 
         p->has_new_secrets = true;
-        p->has_new_first_secret |= !is_other && *bytes;
         if (*bytes)
                 auth_forget(*bytes, *n_bytes);
         mem_free(*bytes);
         *bytes = copy;
         *n_bytes = secret ? n : 0;
-        p->trimmed_bytes = auth_secret_trim(p->secret, p->secret_bytes, &p->trimmed_offset);
         return 0;
 }
 
@@ -156,17 +99,14 @@ int peers_set_secret(struct peers *p, bool is_other, const uint8_t *secret, size
 static bool survives_new_secrets(struct link *l) {
         if (!link_stands(l))
                 return false;
-        if (!l->is_proved)
-                return !l->peers->has_new_first_secret; /* the old handshake knows only that one */
-        return match_proofs(l) > 0 &&
-               (l->theirs.feature_level_max < FEATURE_LEVEL_ROTATION || send_proof(l) >= 0);
+        return !l->mine.encrypts || (match_proofs(l) > 0 && send_proof(l) >= 0);
 }
 
 void peers_check_links(struct peers *p, bool ends_all) {
         LIST_FOREACH(&p->links, l, struct link, link)
                 if (ends_all || (p->has_new_secrets && !survives_new_secrets(l)))
                         link_end(l, -ECONNRESET, "this node's keys have changed");
-        p->has_new_secrets = p->has_new_first_secret = false;
+        p->has_new_secrets = false;
 }
 
 int link_encrypt(struct link *l) {
@@ -205,9 +145,8 @@ int link_take_bound_proof(struct link *l, const struct frame *f) {
         r = link_take_new_proofs(l, f) ?: match_proofs(l);
         if (r < 0)
                 return r;
-        l->is_proved = r > 0;
 
-        if (!l->is_proved) {
+        if (r == 0) {
                 if (!l->is_dialed)
                         (void) link_push(l, FRAME_PEER_PROOF, FRAME_ANSWER, 0, &none); /* I1 */
                 link_reject(l, SECRET_DIFFERS);

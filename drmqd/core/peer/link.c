@@ -11,7 +11,7 @@
  *      PEER_SOCKET_BYTES wait in it, rows before appends, pings too; answers, of which each was asked
  *      for, are put there at once.
  *  I4  What another node says of itself counts once it has proved it (where there is a secret);
- *      until then it is told our hello and nothing else.
+ *      until then it is told what our hello has and nothing else, and can only be rejected.
  */
 #include "drmqd/core/peer/link.h"
 
@@ -26,7 +26,6 @@
 #include "log/format.h"
 #include "proto/drmq.pb-c.h"
 #include "proto/message.h"
-#include "state/cluster/cluster.h"
 
 #define CHUNK_BYTES (UINT32_C(64) << 10)
 /* One link reads so much before others have their turn. */
@@ -49,7 +48,8 @@ void link_end(struct link *l, int error, const char *why) {
 
         l->stage = LINK_ENDED;
         l->error = error;
-        (void) snprintf(l->why, sizeof(l->why), "%s", why);
+        if (why != l->why)
+                (void) snprintf(l->why, sizeof(l->why), "%s", why);
         link_touch(l);
 }
 
@@ -63,16 +63,22 @@ static void _printf_(3, 4) link_fail(struct link *l, int error, const char *form
         link_end(l, error, why);
 }
 
-void link_reject(struct link *l, const char *why) {
-        link_fail(l,
-                  -EACCES,
-                  "Node %" PRIu64 " at %s was rejected by node %" PRIu64 " at %s: %s",
-                  l->theirs.node_id,
-                  l->theirs.address,
-                  l->mine.node_id,
-                  l->mine.address,
-                  why);
+/* Sets l->why, and logs it. */
+static void link_report_rejection(struct link *l, const char *why) {
+        (void) snprintf(l->why,
+                        sizeof(l->why),
+                        "Node %" PRIu64 " at %s was rejected by node %" PRIu64 " at %s: %s",
+                        l->theirs.node_id,
+                        l->theirs.address,
+                        l->mine.node_id,
+                        l->mine.address,
+                        why);
         peers_on_unproved(l);
+}
+
+void link_reject(struct link *l, const char *why) {
+        link_report_rejection(l, why);
+        link_end(l, -EACCES, l->why);
 }
 
 /* The stream has broken. The daemon logs the TLS failures of accepted streams itself. */
@@ -258,8 +264,7 @@ int link_send_append(struct link *l,
                 l->group = m->group;
 
         frame_queue_init(&parts);
-        if (n_bytes > whole_bytes && n_bytes <= APPEND_BYTES_MAX &&
-            l->theirs.feature_level_max >= FEATURE_LEVEL_PARTS) {
+        if (n_bytes > whole_bytes && n_bytes <= APPEND_BYTES_MAX) {
                 left = mem_dup(entries, n * sizeof(*entries));
                 at = left ? push_parts(&parts, left, n_bytes, whole_bytes / PEER_PARTS) : -ENOMEM;
                 entries = left;
@@ -391,65 +396,27 @@ static void link_write(struct link *l) {
 
 /* ---- Handshake ---- */
 
-/* Whose is whose in a proof. */
-static int link_proof(const struct link *l, enum peer_side side, bool is_trimmed, uint8_t *ret) {
-        const struct peers *p = l->peers;
-
-        return peer_proof_make(is_trimmed ? p->secret + p->trimmed_offset : p->secret,
-                               is_trimmed ? p->trimmed_bytes : p->secret_bytes,
-                               side,
-                               l->is_dialed ? &l->mine : &l->theirs,
-                               l->is_dialed ? &l->theirs : &l->mine,
-                               ret);
+/* Whether the hellos permit a link; if not, l->why has the reason. The levels come first, because the hello of a node
+ * that is too old does not show whether it has a secret. */
+static bool link_check_hellos(struct link *l) {
+        if (!peer_levels_overlap(&l->mine, &l->theirs, l->why))
+                peers_on_other_levels(l);
+        else if (l->mine.encrypts && !l->theirs.encrypts)
+                link_report_rejection(
+                        l,
+                        "it has no cluster secret, but this node requires one (cluster.secret_file)");
+        else if (!l->mine.encrypts && l->theirs.encrypts)
+                link_report_rejection(
+                        l, "it has a cluster secret, but this node has none (cluster.secret_file)");
+        else
+                return true;
+        return false;
 }
 
-/* Finds the form of our secret that the other node has proved to know.
- * Return: 0; -EACCES neither form matches; -ENOMEM. */
-static int link_match_proof(struct link *l, const uint8_t *proof) {
-        for (unsigned i = 0; i < 2; i++) {
-                uint8_t wanted[AUTH_PROOF_BYTES];
-                int r;
-
-                l->is_trimmed = i > 0;
-                r = link_proof(l, l->is_dialed ? PEER_ACCEPTS : PEER_DIALS, l->is_trimmed, wanted);
-                if (r < 0)
-                        return r;
-                if (auth_is_equal(wanted, proof) ||
-                    (l->theirs.has_trimmed_proof && auth_is_equal(wanted, l->theirs.trimmed_proof)))
-                        return 0;
-        }
-        return -EACCES;
-}
-
-/* I4. @proof: NULL where there is none. Return: 0; -EACCES it proves nothing: @l has ended. */
-static int link_check_proof(struct link *l, const uint8_t *proof) {
-        const int r = l->peers->secret && proof ? link_match_proof(l, proof) : 0;
-        const char *why = NULL;
-
-        if (!l->peers->secret)
-                why = proof || l->theirs.encrypts
-                              ? "it has a cluster secret, but this node has none "
-                                "(cluster.secret_file)"
-                              : NULL;
-        else if (!proof)
-                why = "it has no cluster secret, but this node requires one (cluster.secret_file)";
-        else if (r == -ENOMEM)
-                why = "out of memory while verifying its cluster secret";
-        else if (r < 0)
-                why = "its cluster secret differs from this node's (cluster.secret_file)";
-        if (!why)
-                return 0;
-
-        link_reject(l, why);
-        return -EACCES;
-}
-
-/* @code NONE: our proof, or the welcome. Else why they are refused. */
+/* @code NONE: they are accepted. Else why they are refused. */
 static int link_send_proof(struct link *l, enum drmq_error code, const char *text) {
         Drmq__Proto__PeerProof m = DRMQ__PROTO__PEER_PROOF__INIT;
         Drmq__Proto__Error e = DRMQ__PROTO__ERROR__INIT;
-        uint8_t proof[AUTH_PROOF_BYTES];
-        int r;
 
         if (code != DRMQ_ERROR_NONE) {
                 e.code = code;
@@ -457,12 +424,6 @@ static int link_send_proof(struct link *l, enum drmq_error code, const char *tex
                 e.text = (char *) text;
                 e.node_id = l->peers->node_id;
                 m.error = &e;
-        }
-        if (l->is_dialed && l->peers->secret && !l->is_proved) {
-                r = link_proof(l, PEER_DIALS, l->is_trimmed, proof);
-                if (r < 0)
-                        return r;
-                m.proof = (ProtobufCBinaryData){ sizeof(proof), proof };
         }
         return link_push(l, FRAME_PEER_PROOF, l->is_dialed ? 0 : FRAME_ANSWER, 0, &m);
 }
@@ -559,7 +520,6 @@ static void link_take_refusal(struct link *l, const Drmq__Proto__Error *e) {
 
 /* We dialed, and this answers our hello. */
 static int link_take_hello_answer(struct link *l, const struct frame *f) {
-        const char *why;
         int r;
 
         if (f->type == FRAME_ERROR) {
@@ -590,27 +550,16 @@ static int link_take_hello_answer(struct link *l, const struct frame *f) {
                 return r;
         if (l->theirs.lane != l->lane)
                 return -EPROTO;
-        if (l->mine.encrypts && l->theirs.encrypts && !l->is_probe) {
+        if (!link_check_hellos(l))
+                link_end(l, -EACCES, l->why);
+        else if (l->mine.encrypts)
                 l->stage = LINK_ENCRYPTING;
-                return 0;
-        }
-        if (l->is_probe && l->theirs.encrypts) {
-                link_end(l, -ECANCELED, "it has not connected yet");
-                return 0;
-        }
-        if (link_check_proof(l, l->theirs.has_proof ? l->theirs.proof : NULL) < 0)
-                return 0;
-        why = link_check_old(l);
-        if (why)
-                link_reject(l, why);
-        else if (l->is_probe)
-                link_end(l, -ECANCELED, "it has not connected yet");
         else
                 return link_send_verdict(l);
         return 0;
 }
 
-/* Their proof where they dialed, else their welcome. */
+/* Their verdict. If we dialed, it is their welcome. */
 static int link_take_proof(struct link *l, const struct frame *f) {
         Drmq__Proto__PeerProof *m = NULL;
         int r;
@@ -621,14 +570,9 @@ static int link_take_proof(struct link *l, const struct frame *f) {
         if (r < 0)
                 return r;
 
-        if (!l->is_dialed && !l->is_proved) {
-                r = m->proof.len != 0 && m->proof.len != AUTH_PROOF_BYTES              ? -EBADMSG
-                    : link_check_proof(l, m->proof.len > 0 ? m->proof.data : NULL) < 0 ? 1
-                                                                                       : 0;
-        }
-        if (r == 0 && m->error && m->error->code != DRMQ_ERROR_NONE)
+        if (m->error && m->error->code != DRMQ_ERROR_NONE)
                 link_take_refusal(l, m->error);
-        else if (r == 0)
+        else
                 r = l->is_dialed ? link_stand(l) : link_send_verdict(l);
         message_free(m);
         return MIN(r, 0);
@@ -862,11 +806,12 @@ static int link_next(struct link *l) {
         if (r <= 0)
                 return r;
 
-        if (l->stage == LINK_STANDS && f.type == FRAME_PEER_PROOF && l->is_proved)
+        if (l->stage == LINK_STANDS && f.type == FRAME_PEER_PROOF && l->mine.encrypts)
                 r = link_take_new_proofs(l, &f);
         else if (l->stage == LINK_STANDS)
                 r = l->lane == PEER_CONTROL ? link_take_control(l, &f) : link_take_bulk(l, &f);
-        else if (l->stage == LINK_HELD || l->is_dialed != ((f.flags & FRAME_ANSWER) != 0))
+        else if (l->stage == LINK_HELD || l->stage == LINK_REJECTED ||
+                 l->is_dialed != ((f.flags & FRAME_ANSWER) != 0))
                 r = -EPROTO;
         else if (l->stage == LINK_CONFIRMING)
                 r = link_take_bound_proof(l, &f);
@@ -1035,7 +980,7 @@ static struct link *link_new(struct peers *p, enum peer_lane lane, bool is_diale
         memcpy(l->mine.listen_ip, p->listen_ip, sizeof(p->listen_ip));
         memcpy(l->mine.version, p->version, sizeof(p->version));
         l->mine.labels = p->labels;
-        l->mine.encrypts = p->secret && p->feature_level_max >= FEATURE_LEVEL_ENCRYPTION;
+        l->mine.encrypts = p->secret != NULL;
         io_random(p->io, l->mine.nonce, sizeof(l->mine.nonce));
         if (p->run_id == 0)
                 p->run_id = le64_load(l->mine.nonce) ?: 1;
@@ -1075,43 +1020,22 @@ static int link_push_hello(struct link *l, uint16_t flags, uint64_t correlation)
         return r;
 }
 
-/* Rejects them with an error in place of our hello, which old nodes understand too. */
-static int link_reject_hello(struct link *l, uint64_t correlation, const char *why) {
+/* They dialed: responds to their hello with ours, or with the reason why they are rejected. */
+static int link_answer_hello(struct link *l, uint64_t correlation) {
         Drmq__Proto__ErrorResponse m = DRMQ__PROTO__ERROR_RESPONSE__INIT;
         Drmq__Proto__Error e = DRMQ__PROTO__ERROR__INIT;
 
-        link_reject(l, why);
+        l->lane = l->mine.lane = l->theirs.lane;
+        if (link_check_hellos(l)) {
+                l->stage = l->mine.encrypts ? LINK_ENCRYPTING : LINK_PROVING;
+                return link_push_hello(l, FRAME_ANSWER, correlation);
+        }
+        l->stage = LINK_REJECTED;
         e.code = DRMQ_ERROR_NOT_PERMITTED;
         e.text = l->why;
         e.node_id = l->peers->node_id;
         m.error = &e;
         return link_push(l, FRAME_ERROR, FRAME_ANSWER, correlation, &m);
-}
-
-/* They dialed: chooses the handshake, and responds to their hello. */
-static int link_answer_hello(struct link *l, uint64_t correlation) {
-        const struct peers *p = l->peers;
-        const char *why;
-        int r;
-
-        l->lane = l->mine.lane = l->theirs.lane;
-        if (l->mine.encrypts && l->theirs.encrypts) {
-                l->stage = LINK_ENCRYPTING;
-                return link_push_hello(l, FRAME_ANSWER, correlation);
-        }
-        why = link_check_old(l);
-        if (why)
-                return link_reject_hello(l, correlation, why);
-
-        l->stage = LINK_PROVING;
-        l->mine.encrypts = false;
-        l->mine.has_proof = p->secret != NULL;
-        r = p->secret ? link_proof(l, PEER_ACCEPTS, /* is_trimmed= */ false, l->mine.proof) : 0;
-        if (r >= 0 && p->trimmed_bytes != p->secret_bytes) {
-                l->mine.has_trimmed_proof = true;
-                r = link_proof(l, PEER_ACCEPTS, /* is_trimmed= */ true, l->mine.trimmed_proof);
-        }
-        return r < 0 ? r : link_push_hello(l, FRAME_ANSWER, correlation);
 }
 
 static struct link *link_discard(struct link *l) {

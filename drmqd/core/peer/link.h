@@ -9,16 +9,16 @@
  *
  *     dialing                                          accepting
  *     PEER_HELLO: who I am, nonce             ->
- *                                             <-       PEER_HELLO: who I am, nonce, proof
- *     PEER_PROOF: proof; or why I refuse you  ->
+ *                                             <-       PEER_HELLO: who I am, nonce; or ERROR
+ *     PEER_PROOF: empty; or why I refuse you  ->
  *                                             <-       PEER_PROOF: welcome; or why I refuse you
  *
- * A proof is made of the cluster secret (handshake.h). Nothing but its hello is told to who has not
- * proved that it knows it; refusals name both sides. Without a secret on either side there are no
- * proofs. All of it is due within LINK_HANDSHAKE_USEC.
+ * The hellos must have a feature level in common, and both nodes or neither must have a cluster
+ * secret. Nothing but the content of its hello is told to a node that has not proved that it knows
+ * the secret; refusals name both sides. All of it is due within LINK_HANDSHAKE_USEC.
  *
- * Two nodes that have a secret and offer FEATURE_LEVEL_ENCRYPTION put no proof into that exchange.
- * They insert this after the hellos, and everything from there on is encrypted (link-encrypt.c):
+ * Two nodes that have a secret insert this after the hellos, and everything from there on is
+ * encrypted (link-encrypt.c, and handshake.h for the proofs):
  *
  *     TLS 1.3 handshake                       <->
  *     PEER_PROOF: bound proof                 ->
@@ -27,11 +27,6 @@
  * During a rotation a node has two secrets. It sends a bound proof for each, and one match is enough. When its
  * secrets change, it sends new proofs on the links that are up, so those need no reconnection. It ends each link
  * whose latest proofs match none of its secrets.
- *
- * Two secret files may hold the same text with different line ends. Older nodes key their proofs
- * with the untrimmed secret, so that remains the first choice. If auth_secret_trim() changes its
- * secret, the accepting node adds a proof made with the trimmed one. The dialing node responds with
- * the form of its own secret that matched either proof.
  */
 
 #include "base/list.h"

@@ -11,8 +11,9 @@ enum link_stage {
         LINK_GREETING,   /* it stands; their hello is awaited */
         LINK_ENCRYPTING, /* the hellos are exchanged; TLS is being set up */
         LINK_CONFIRMING, /* their bound proof is awaited */
-        LINK_PROVING,    /* our proof is on its way (we dialed), or theirs is awaited */
+        LINK_PROVING,    /* their verdict is awaited */
         LINK_HELD,       /* their node is connected already, and that link is being probed */
+        LINK_REJECTED, /* their hello got an error; they close the link, so that the error is not lost */
         LINK_STANDS,
         LINK_ENDED, /* freed by peers_settle() */
 };
@@ -32,15 +33,12 @@ struct link {
         bool is_blocked;   /* the stream takes no more for now */
         bool is_full;      /* peers_has_room() said no */
         bool is_limited;
-        bool is_trimmed;  /* their proof matched the trimmed form of our secret */
         usec_t room_usec; /* when peers_has_room() said yes last */
         uint64_t group;   /* whose entries were sent last */
         struct peer_hello mine, theirs;
         uint8_t my_digest[AUTH_PROOF_BYTES], their_digest[AUTH_PROOF_BYTES]; /* of the hellos */
         bool has_started_tls;
-        bool is_proved;                            /* by a bound proof */
         uint8_t their_proofs[2][AUTH_PROOF_BYTES]; /* the latest bound ones; zero: none */
-        bool is_probe;         /* it only finds out whether they are an old node */
         bool is_hinted;        /* it was dialed at the peer's hint instead of its name */
         struct io_timer timer; /* until it stands */
         struct frame_reader in;
@@ -133,15 +131,12 @@ struct peers {
         bool has_moved; /* according to some peer */
         struct node_labels labels;
         char version[PEER_VERSION_MAX + 1];
-        uint8_t *secret;
+        uint8_t *secret; /* trimmed: auth_secret_trim() */
         size_t secret_bytes;
-        size_t trimmed_offset, trimmed_bytes; /* within secret: auth_secret_trim() */
         uint8_t *other_secret; /* during a rotation, it is accepted too; trimmed; or NULL */
         size_t other_secret_bytes;
-        bool has_new_secrets, has_new_first_secret; /* since peers_check_links() */
+        bool has_new_secrets; /* since peers_check_links() */
         bool must_have_secret;
-        bool verifies_nodes;
-        bool has_met_old_node; /* one that we dialed has proved itself with the old handshake */
         uint32_t whole_bytes;
         uint32_t feature_level_min, feature_level_max;
 
@@ -216,9 +211,6 @@ void clone_on_up(struct link *l);
 
 /* link-encrypt.c. A negative result ends the link. */
 
-/* Their hello does not offer encryption; if we dialed, their proof has been verified. Returns why the
- * old handshake may not be used with them, or NULL. */
-const char *link_check_old(struct link *l);
 /* Advances LINK_ENCRYPTING. Return: 1 the stage has ended; 0 it waits. */
 int link_encrypt(struct link *l);
 int link_take_bound_proof(struct link *l, const struct frame *f);
@@ -244,8 +236,10 @@ int peers_on_up(struct link *l);
 void peers_on_down(struct link *l);
 /* We, or they, refuse; kept and told. @by_them: they proved who they are. */
 void peers_on_refusal(struct link *l, enum drmq_error code, const char *text, bool by_them);
-/* It proves nothing, and has ended for that. */
+/* It has proved nothing, and is rejected for l->why. */
 void peers_on_unproved(struct link *l);
+/* It is rejected for lack of a common feature level. The list of nodes shows that, whichever side has dialed. */
+void peers_on_other_levels(struct link *l);
 void peers_on_ping(struct link *l, const struct frame *f);
 /* What we know of who says to be this. */
 void peers_know(const struct peers *p, const struct peer_hello *theirs, struct peer_knowledge *ret);

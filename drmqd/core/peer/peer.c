@@ -30,7 +30,6 @@
 #define PEER_TOLD_MAX 5u
 /* Pings for which an unneeded CONTROL lane stays open, because the peer may learn of it later. */
 #define IDLE_PINGS_MAX 10u
-#define FEATURE_LEVEL_BULK_PING 7u
 
 /* ---- Peers ---- */
 
@@ -422,9 +421,7 @@ void peers_ping_node(struct peers *p, uint64_t node_id, enum peer_lane lane) {
         const struct peer *peer = peers_find(p, node_id);
         struct link *l = peer ? peer->links[lane] : NULL;
 
-        if (link_stands(l) && !l->is_limited &&
-            (lane == PEER_CONTROL ||
-             MIN(p->feature_level_max, l->theirs.feature_level_max) >= FEATURE_LEVEL_BULK_PING))
+        if (link_stands(l) && !l->is_limited)
                 link_ping(l);
 }
 
@@ -662,6 +659,14 @@ void peers_on_unproved(struct link *l) {
                 peer_note(l->peer, l->why);
         else
                 p->told_usec = now;
+}
+
+void peers_on_other_levels(struct link *l) {
+        struct peer *known = peers_find(l->peers, l->theirs.node_id);
+
+        peers_on_unproved(l);
+        if (!l->is_dialed && known && !link_stands(known->links[PEER_CONTROL]))
+                peer_note(known, l->why);
 }
 
 void peers_on_ping(struct link *l, const struct frame *f) {
@@ -997,7 +1002,6 @@ int peers_new(const struct peers_config *config,
         (void) snprintf(p->version, sizeof(p->version), "%s", config->version);
         p->labels = config->labels;
         p->must_have_secret = config->must_have_secret;
-        p->verifies_nodes = config->verifies_nodes;
         p->whole_bytes = config->whole_bytes;
         p->feature_level_min = config->feature_level_min;
         p->feature_level_max = config->feature_level_max;

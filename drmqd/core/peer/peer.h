@@ -122,8 +122,6 @@ struct peers_events {
  * nodes report it to be up. */
         bool (*needs_link)(void *userdata, uint64_t node_id);
         bool (*is_reported_up)(void *userdata, uint64_t node_id);
-        /* Optional. The feature level that the cluster has logged, or 0 if it is not known yet. */
-        uint64_t (*feature_level)(void *userdata);
         /* Last thing of every event: the owner calls peers_settle(). */
         void (*on_event_done)(void *userdata);
 };
@@ -140,7 +138,6 @@ struct peers_config {
         const void *secret; /* NULL: there is none */
         size_t secret_bytes;
         bool must_have_secret; /* it can be reached from outside: without a secret nobody gets in */
-        bool verifies_nodes;   /* by certificate, so the old handshake is never accepted */
         uint32_t whole_bytes;  /* an append with more of entries travels in parts */
         uint32_t feature_level_min, feature_level_max;
         const struct tracer *tracer; /* may be NULL */
@@ -185,7 +182,7 @@ void peers_settle(struct peers *p);
 
 /* Now, beside those that come every second: what goes with them is news. */
 void peers_ping(struct peers *p);
-/* The same for one node. On the BULK lane, this does nothing if the node is too old to accept it. */
+/* The same for one node. */
 void peers_ping_node(struct peers *p, uint64_t node_id, enum peer_lane lane);
 /* Queues a row (not RAFT_APPEND) for m->to; copies. It is dropped where no link to that incarnation
  * stands: raft repeats. */

@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 
+#include "base/feature-level.h"
 #include "base/logging.h"
 #include "drmqd/core/peer/peer-internal.h"
 #include "drmqd/core/peer/raft-row.h"
@@ -17,7 +18,6 @@
 
 #define WAIT_USEC (30 * USEC_PER_SEC)
 #define N_NODES_MAX 3u
-#define ENCRYPTING_LEVEL 7u
 
 static const uint8_t cluster_1[PEER_CLUSTER_ID_BYTES] = { 1, 1 };
 static const uint8_t cluster_2[PEER_CLUSTER_ID_BYTES] = { 2, 2 };
@@ -58,9 +58,8 @@ struct node {
         enum drmq_error refused;
         char refused_text[PEER_REFUSAL_MAX];
         uint64_t member_incarnation; /* that a log names */
-        uint64_t logged_level;
-        bool holds;          /* requests are not answered */
-        size_t answer_bytes; /* behind each answer */
+        bool holds;                  /* requests are not answered */
+        size_t answer_bytes;         /* behind each answer */
 };
 
 struct cluster {
@@ -191,10 +190,6 @@ static bool is_member(void *userdata, uint64_t node_id, uint64_t incarnation) {
         return node->member_incarnation != 0 && incarnation == node->member_incarnation;
 }
 
-static uint64_t feature_level(void *userdata) {
-        return ((struct node *) userdata)->logged_level;
-}
-
 static void on_event_done(void *userdata) {
         struct node *node = userdata;
 
@@ -210,7 +205,6 @@ static const struct peers_events events = {
         .on_room = on_room,
         .on_refused = on_refused,
         .is_member = is_member,
-        .feature_level = feature_level,
         .on_event_done = on_event_done,
 };
 
@@ -352,8 +346,8 @@ static void cluster_init(struct cluster *c, uint64_t seed) {
                         .address = n->address,
                         .version = "1.0",
                         .whole_bytes = PEER_WHOLE_BYTES_DEFAULT,
-                        .feature_level_min = 1,
-                        .feature_level_max = 1,
+                        .feature_level_min = FEATURE_LEVEL_FLOOR,
+                        .feature_level_max = FEATURE_LEVEL_FLOOR,
                 };
                 memcpy(n->config.cluster_id, cluster_1, sizeof(cluster_1));
         }
@@ -637,25 +631,6 @@ TEST(the_same_secret_lets_in) {
         cluster_done(&c);
 }
 
-/* A rolling upgrade of a cluster whose secret files all end in CRLF. */
-TEST(a_node_that_does_not_trim_its_secret_still_links) {
-        static const char with_cr[] = "a secret of the cluster\r";
-
-        for (unsigned older = 0; older < 2; older++) {
-                struct cluster c;
-
-                cluster_init(&c, 12);
-                for (unsigned i = 0; i < 2; i++) {
-                        c.nodes[i].config.secret = with_cr;
-                        c.nodes[i].config.secret_bytes = strlen(with_cr);
-                }
-                begin_two(&c);
-                c.nodes[older].peers->trimmed_bytes = strlen(with_cr);
-                WAIT_FOR(&c, stand(c.nodes, c.nodes + 1));
-                cluster_done(&c);
-        }
-}
-
 TEST(another_secret_is_refused) {
         struct cluster c;
 
@@ -689,7 +664,7 @@ TEST(of_those_who_prove_nothing_people_are_told_now_and_then) {
         begin_two(&c);
         run(&c, 60 * USEC_PER_SEC);
         ASSERT_EQ(n_dialing, 1);   /* the reason stays the same */
-        ASSERT_EQ(n_accepting, 0); /* it never says a word more: there is nothing to be told of */
+        ASSERT_EQ(n_accepting, 6); /* every ten seconds */
         cluster_done(&c);
 
         n_dialing = n_accepting = 0;
@@ -875,17 +850,50 @@ TEST(who_was_let_in_again_is_known_to_who_has_only_heard_of_the_removal) {
         }
 }
 
+/* Both nodes report the levels and the remedy, whichever of them dials, and whichever has a secret. */
 TEST(no_common_feature_level_is_refused) {
-        struct cluster c;
+        for (unsigned i = 0; i < 16; i++) {
+                const unsigned low = i & 1;
+                const bool is_below_floor = i & 8;
+                struct cluster c;
 
-        cluster_init(&c, 26);
-        c.nodes[1].config.feature_level_min = 2;
-        c.nodes[1].config.feature_level_max = 3;
-        begin_two(&c);
-        run(&c, 5 * USEC_PER_SEC);
-        ASSERT_EQ(c.nodes[0].n_up[PEER_BULK] + c.nodes[1].n_up[PEER_BULK], 0);
-        ASSERT_NOT_NULL(strstr(status_of(c.nodes + 1, 1).error, "feature level"));
-        cluster_done(&c);
+                cluster_init(&c, 26 + i);
+                for (unsigned k = 0; k < 2; k++)
+                        if (i & (2u << k)) {
+                                c.nodes[k].config.secret = secret;
+                                c.nodes[k].config.secret_bytes = sizeof(secret);
+                        }
+                if (is_below_floor) {
+                        c.nodes[low].config.feature_level_min = 1;
+                        c.nodes[low].config.feature_level_max--;
+                } else {
+                        c.nodes[1 - low].config.feature_level_min++;
+                        c.nodes[1 - low].config.feature_level_max++;
+                }
+                run_refused(&c);
+                for (unsigned k = 0; k < 2; k++) {
+                        const char *text = status_of(c.nodes + k, 2 - k).error;
+
+                        ASSERT_NOT_NULL(strstr(text, "no level in common"));
+                        ASSERT_NOT_NULL(strstr(text, low == 0 ? "limits node 1" : "limits node 2"));
+                        ASSERT_NOT_NULL(
+                                strstr(text, is_below_floor ? "stop all nodes" : "upgrade it"));
+                }
+                cluster_done(&c);
+        }
+}
+
+TEST(one_common_feature_level_is_enough) {
+        for (unsigned who = 0; who < 2; who++) {
+                struct cluster c;
+
+                cluster_init(&c, 26);
+                c.nodes[who].config.feature_level_min = 1;
+                c.nodes[1 - who].config.feature_level_max++;
+                begin_two(&c);
+                WAIT_FOR(&c, stand(c.nodes, c.nodes + 1));
+                cluster_done(&c);
+        }
 }
 
 TEST(another_node_than_was_expected_is_refused) {
@@ -1128,20 +1136,14 @@ TEST(urgent_rows_pass_by_appends_that_wait) {
         cluster_done(&c);
 }
 
-/* As state/cluster/cluster.h has it, whose struct cluster is another one. */
-#define FEATURE_LEVEL_PARTS 5u
-
-/* By a link that takes a second for a megabyte. Return: the longest time without a row, while one is sent each
- * 100 ms and an append of 4 MB is on its way. */
-static usec_t longest_silence(uint32_t feature_level) {
+/* The link takes a second for a megabyte. A row is sent every 100 ms while an append of 4 MB is on its way. */
+TEST(who_sends_a_long_append_is_heard_meanwhile) {
         usec_t heard_usec, longest_usec = 0;
         unsigned n_rows = 0;
         struct raft_message m;
         struct cluster c;
 
         cluster_init(&c, 52);
-        for (unsigned i = 0; i < 2; i++)
-                c.nodes[i].config.feature_level_max = feature_level;
         begin_two(&c);
         WAIT_FOR(&c, stand(c.nodes, c.nodes + 1));
         sim_net_set_link(sim_world_net(c.world), 1, 2, /* bytes_per_sec= */ 1000000, 0);
@@ -1160,16 +1162,8 @@ static usec_t longest_silence(uint32_t feature_level) {
         }
         ASSERT_FALSE(c.nodes[1].is_out_of_order);
         ASSERT_EQ(c.nodes[1].append_bytes, 4001000);
+        ASSERT_LE(longest_usec, 600 * USEC_PER_MSEC);
         cluster_done(&c);
-        return longest_usec;
-}
-
-TEST(who_sends_a_long_append_is_heard_meanwhile) {
-        ASSERT_LE(longest_silence(FEATURE_LEVEL_PARTS), 600 * USEC_PER_MSEC);
-}
-
-TEST(who_does_not_know_of_parts_is_sent_none) {
-        ASSERT_GE(longest_silence(FEATURE_LEVEL_PARTS - 1), 3 * USEC_PER_SEC);
 }
 
 TEST(rows_of_one_turn_travel_in_one_frame) {
@@ -1265,11 +1259,9 @@ TEST(links_in_crumbs_that_break_anywhere_come_back) {
                 sim_world_net(c.world)->config.crumbs_per_million = 300000;
                 sim_world_net(c.world)->config.break_per_million = 20000;
                 sim_world_net(c.world)->config.late_per_million = 500000;
-                for (unsigned i = 0; i < 2; i++) {
+                for (unsigned i = 0; seed % 2 == 0 && i < 2; i++) {
                         c.nodes[i].config.secret = secret;
                         c.nodes[i].config.secret_bytes = sizeof(secret);
-                        if (seed % 2 == 0)
-                                c.nodes[i].config.feature_level_max = ENCRYPTING_LEVEL;
                 }
                 begin_two(&c);
                 m = row(c.nodes, c.nodes + 1, RAFT_HEARTBEAT);
@@ -1401,8 +1393,9 @@ static void stranger_hello_as(struct stranger *s,
                 .node_id = node_id,
                 .incarnation = 100 + node_id,
                 .lane = lane,
-                .feature_level_min = 1,
-                .feature_level_max = 1,
+                .feature_level_min = FEATURE_LEVEL_FLOOR,
+                .feature_level_max = FEATURE_LEVEL_FLOOR,
+                .encrypts = s->cluster->nodes[0].config.secret != NULL,
                 .nonce = { 7 },
                 .address = "n2:9092",
                 .version = "1.0",
@@ -1441,109 +1434,21 @@ static void begin_one(struct cluster *c, uint64_t seed, bool has_secret) {
         node_name_all(c->nodes);
 }
 
-TEST(a_proof_is_good_once_and_for_its_side_only) {
-        uint8_t old[AUTH_PROOF_BYTES], proof[AUTH_PROOF_BYTES];
-        struct peer_hello mine;
-        struct stranger s;
-        struct cluster c;
+TEST(links_are_encrypted_with_the_trimmed_secret) {
+        static const char padded[] = "\xef\xbb\xbf a secret of the cluster\r";
 
-        /* one who knows the secret comes in, and is overheard */
-        begin_one(&c, 81, /* has_secret= */ true);
-        stranger_dial(&s, &c);
-        stranger_hello(&s, &mine);
-        WAIT_FOR(&c, s.has_hello);
-        ASSERT_TRUE(s.theirs.has_proof);
-        ASSERT_OK(peer_proof_make(secret, sizeof(secret), PEER_ACCEPTS, &mine, &s.theirs, proof));
-        ASSERT_TRUE(auth_is_equal(proof, s.theirs.proof));
-        ASSERT_OK(peer_proof_make(secret, sizeof(secret), PEER_DIALS, &mine, &s.theirs, old));
-        ASSERT_FALSE(auth_is_equal(proof, old));
-        stranger_prove(&s, old);
-        WAIT_FOR(&c, s.is_welcome);
-        ASSERT_EQ(c.nodes[0].n_up[PEER_CONTROL], 1);
-        stranger_end(&s);
-        WAIT_FOR(&c, c.nodes[0].n_down[PEER_CONTROL] == 1);
-
-        /* the same words again; and the node's own proof, sent back */
-        for (unsigned i = 0; i < 2; i++) {
-                stranger_dial(&s, &c);
-                stranger_hello(&s, &mine);
-                WAIT_FOR(&c, s.has_hello);
-                stranger_prove(&s, i == 0 ? old : s.theirs.proof);
-                WAIT_FOR(&c, s.has_ended);
-                ASSERT_FALSE(s.is_welcome);
-                ASSERT_EQ(s.n_frames, 1); /* it is told nothing */
-                stranger_end(&s);
-        }
-        ASSERT_EQ(c.nodes[0].n_up[PEER_CONTROL], 1);
-        cluster_done(&c);
-}
-
-static void offer_encryption(struct node *n, const char *text) {
-        n->config.secret = text;
-        n->config.secret_bytes = strlen(text);
-        n->config.feature_level_max = ENCRYPTING_LEVEL;
-}
-
-TEST(which_handshake_two_nodes_use) {
-        static const char padded[] = " a secret of the cluster\r",
-                          other[] = "another secret of a cluster";
-        static const struct {
-                const char *secrets[2]; /* of the accepting and of the dialing node */
-                bool is_old[2];
-                uint64_t logged_level;
-                bool verifies_nodes;
-                const char *refusal; /* that the dialing node reports */
-        } cases[] = {
-                { .secrets = { secret, padded } },
-                { .secrets = { padded, secret }, .logged_level = 7, .verifies_nodes = true },
-                { .secrets = { secret, other }, .refusal = "secret differs" },
-                { .secrets = { secret, NULL }, .refusal = "it has no cluster secret" },
-                { .secrets = { NULL, secret }, .refusal = "it has no cluster secret" },
-                { .secrets = { secret, secret }, .is_old[0] = true },
-                { .secrets = { secret, secret }, .is_old[1] = true, .logged_level = 6 },
-                { .secrets = { secret, secret }, .is_old[1] = true }, /* after a probe */
-                { .secrets = { secret, other },
-                  .is_old[1] = true,
-                  .refusal = "does not know of an old member" },
-                { .secrets = { secret, secret },
-                  .is_old[1] = true,
-                  .logged_level = 7,
-                  .refusal = "feature level requires" },
-                { .secrets = { secret, secret },
-                  .is_old[0] = true,
-                  .verifies_nodes = true,
-                  .refusal = "requires a certificate" },
-                { .secrets = { secret, secret },
-                  .is_old[1] = true,
-                  .logged_level = 6,
-                  .verifies_nodes = true,
-                  .refusal = "requires a certificate" },
-        };
-
-        for (size_t k = 0; k < ELEMENTSOF(cases); k++) {
+        for (unsigned who = 0; who < 2; who++) {
                 struct cluster c;
 
-                cluster_init(&c, 200 + k);
+                cluster_init(&c, 200 + who);
                 for (unsigned i = 0; i < 2; i++) {
-                        struct node *n = c.nodes + i;
-
-                        if (cases[k].secrets[i])
-                                offer_encryption(n, cases[k].secrets[i]);
-                        n->config.feature_level_max = ENCRYPTING_LEVEL - cases[k].is_old[i];
-                        n->config.verifies_nodes = cases[k].verifies_nodes;
-                        n->logged_level = cases[k].logged_level;
+                        c.nodes[i].config.secret = i == who ? padded : secret;
+                        c.nodes[i].config.secret_bytes = strlen(c.nodes[i].config.secret);
                 }
-                if (cases[k].refusal) {
-                        run_refused(&c);
-                        has_said(c.nodes + 1, cases[k].refusal);
-                } else {
-                        begin_two(&c);
-                        WAIT_FOR(&c, stand(c.nodes, c.nodes + 1));
-                        ASSERT_EQ(peers_find(c.nodes[0].peers, 2)
-                                          ->links[PEER_CONTROL]
-                                          ->stream->is_encrypted,
-                                  !cases[k].is_old[0] && !cases[k].is_old[1]);
-                }
+                begin_two(&c);
+                WAIT_FOR(&c, stand(c.nodes, c.nodes + 1));
+                ASSERT_TRUE(
+                        peers_find(c.nodes[0].peers, 2)->links[PEER_CONTROL]->stream->is_encrypted);
                 cluster_done(&c);
         }
 }
@@ -1558,58 +1463,60 @@ static void digest_of(const struct peer_hello *h, uint8_t *ret) {
 }
 
 TEST(only_a_proof_for_this_session_and_these_hellos_gets_one_back) {
-        enum { RIGHT, OTHER_SESSION, OTHER_HELLO, OTHER_ROLE, OLD_PROOF, N_CASES };
+        enum { RIGHT, OTHER_SESSION, OTHER_HELLO, OTHER_ANSWER, OTHER_ROLE, REPLAYED, N_CASES };
+        uint8_t proofs[N_CASES][AUTH_PROOF_BYTES];
         struct cluster c;
 
-        cluster_init(&c, 220);
-        offer_encryption(c.nodes, secret);
-        node_start(c.nodes);
+        begin_one(&c, 220, /* has_secret= */ true);
         for (unsigned i = 0; i < N_CASES; i++) {
-                struct peer_hello mine = { .node_id = 2,
-                                           .feature_level_min = 1,
-                                           .feature_level_max = ENCRYPTING_LEVEL,
-                                           .encrypts = true,
-                                           .lane = PEER_BULK };
-                uint8_t binding[IO_BINDING_BYTES], digests[2][AUTH_PROOF_BYTES],
-                        proof[AUTH_PROOF_BYTES];
-                struct byte_writer w;
+                uint8_t binding[IO_BINDING_BYTES], digests[2][AUTH_PROOF_BYTES];
+                struct peer_hello mine;
                 struct stranger s;
 
                 stranger_dial(&s, &c);
-                byte_writer_init(&w, 0);
-                ASSERT_OK(peer_hello_pack(&mine, &w));
-                stranger_send(&s, FRAME_PEER_HELLO, 0, w.data, w.size, NULL, 0);
-                byte_writer_done(&w);
+                stranger_hello(&s, &mine);
                 WAIT_FOR(&c, s.has_hello);
-                ASSERT_TRUE(s.theirs.encrypts && !s.theirs.has_proof &&
-                            !s.theirs.has_trimmed_proof);
+                ASSERT_TRUE(s.theirs.encrypts);
 
                 ASSERT_OK(io_stream_encrypt(s.stream));
                 memcpy(binding, s.stream->binding, sizeof(binding));
                 binding[0] ^= i == OTHER_SESSION;
                 mine.labels.only_role ^= i == OTHER_HELLO;
+                s.theirs.nonce[0] ^= i == OTHER_ANSWER;
                 digest_of(&mine, digests[0]);
                 digest_of(&s.theirs, digests[1]);
-                ASSERT_OK(i == OLD_PROOF ? peer_proof_make(secret,
-                                                           strlen(secret),
-                                                           PEER_DIALS,
-                                                           &mine,
-                                                           &s.theirs,
-                                                           proof)
-                                         : peer_bound_proof_make(secret,
-                                                                 strlen(secret),
-                                                                 i == OTHER_ROLE ? PEER_ACCEPTS
-                                                                                 : PEER_DIALS,
-                                                                 binding,
-                                                                 digests[0],
-                                                                 digests[1],
-                                                                 proof));
-                stranger_prove(&s, proof);
+                ASSERT_OK(peer_bound_proof_make(secret,
+                                                sizeof(secret),
+                                                i == OTHER_ROLE ? PEER_ACCEPTS : PEER_DIALS,
+                                                binding,
+                                                digests[0],
+                                                digests[1],
+                                                proofs[i]));
+                stranger_prove(&s, proofs[i == REPLAYED ? RIGHT : i]);
                 WAIT_FOR(&c, s.n_frames == 2);
                 ASSERT_EQ(s.n_proofs, i == RIGHT);
                 WAIT_FOR(&c, s.has_ended);
                 stranger_end(&s);
         }
+        cluster_done(&c);
+}
+
+TEST(a_rejected_hello_cannot_be_continued) {
+        struct peer_hello mine;
+        struct stranger s;
+        struct cluster c;
+
+        begin_one(&c, 89, /* has_secret= */ true);
+        c.nodes[0].config.secret = NULL; /* so the stranger offers none */
+        stranger_dial(&s, &c);
+        stranger_hello(&s, &mine);
+        WAIT_FOR(&c, s.n_frames == 1);
+        ASSERT_FALSE(s.has_hello);
+        stranger_prove(&s, NULL);
+        WAIT_FOR(&c, s.has_ended);
+        ASSERT_FALSE(s.is_welcome);
+        ASSERT_EQ(c.nodes[0].n_up[PEER_CONTROL], 0);
+        stranger_end(&s);
         cluster_done(&c);
 }
 
@@ -1630,62 +1537,13 @@ TEST(of_strangers_people_are_told_every_ten_seconds_at_most) {
                 stranger_dial(&s, &c);
                 stranger_hello(&s, &mine);
                 WAIT_FOR(&c, s.has_hello);
+                ASSERT_OK(io_stream_encrypt(s.stream));
                 stranger_prove(&s, proof);
                 WAIT_FOR(&c, s.has_ended);
                 stranger_end(&s);
                 run(&c, USEC_PER_SEC);
         }
         ASSERT_EQ(n_told, 3);
-        cluster_done(&c);
-}
-
-TEST(what_is_said_in_the_hello_is_what_is_proved) {
-        uint8_t proof[AUTH_PROOF_BYTES];
-        struct peer_hello mine, changed;
-        struct stranger s;
-        struct cluster c;
-
-        begin_one(&c, 82, /* has_secret= */ true);
-        for (unsigned i = 0; i < 9; i++) {
-                stranger_dial(&s, &c);
-                stranger_hello(&s, &mine);
-                WAIT_FOR(&c, s.has_hello);
-                changed = mine;
-                switch (i) {
-                case 0:
-                        changed.node_id = 3;
-                        break;
-                case 1:
-                        changed.incarnation++;
-                        break;
-                case 2:
-                        changed.cluster_id[0]++;
-                        break;
-                case 3:
-                        changed.lane = PEER_BULK;
-                        break;
-                case 4:
-                        changed.feature_level_max = 2;
-                        break;
-                case 5:
-                        changed.nonce[31]++;
-                        break;
-                case 6:
-                        changed.address[0] = 'm';
-                        break;
-                case 7:
-                        changed.version[0] = '2';
-                        break;
-                default:
-                        s.theirs.nonce[0]++;
-                }
-                ASSERT_OK(peer_proof_make(
-                        secret, sizeof(secret), PEER_DIALS, &changed, &s.theirs, proof));
-                stranger_prove(&s, proof);
-                WAIT_FOR(&c, s.has_ended);
-                stranger_end(&s);
-        }
-        ASSERT_EQ(c.nodes[0].n_up[PEER_CONTROL], 0);
         cluster_done(&c);
 }
 
@@ -1777,6 +1635,7 @@ TEST(a_stranger_may_send_no_long_frame_and_nothing_but_its_proof) {
                 stranger_dial(&s, &c);
                 stranger_hello(&s, &mine);
                 WAIT_FOR(&c, s.has_hello);
+                ASSERT_OK(io_stream_encrypt(s.stream));
                 begun = sim_world_now(c.world);
                 if (i < ELEMENTSOF(types))
                         stranger_send(&s, types[i], 0, NULL, 0, NULL, 0);
