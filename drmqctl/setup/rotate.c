@@ -38,7 +38,6 @@ struct invocation {
         struct member *members; /* the local node is first */
         size_t n;
         bool has_finished; /* the rotation of an earlier kind */
-        bool has_old_nodes;
 };
 
 static int list_members(struct invocation *x) {
@@ -47,13 +46,6 @@ static int list_members(struct invocation *x) {
 
         if (r < 0)
                 return connect_error(x->view->client, r, "Cannot list the nodes");
-        if (info->feature_level < FEATURE_LEVEL_ROTATION)
-                return log_error_errno(
-                        -EOPNOTSUPP,
-                        "A rotation needs feature level %u, but the cluster has %u. Upgrade all nodes first",
-                        FEATURE_LEVEL_ROTATION,
-                        info->feature_level);
-        x->has_old_nodes = info->feature_level < FEATURE_LEVEL_NEW_TLS_KEYS;
         x->members = (struct member *) setup_keep((char *) new0(struct member, info->n_nodes + 1));
         x->members[x->n++] = (struct member){ .id = info->node_id, .is_up = true };
         for (const struct drmq_cluster_node *n = info->nodes; n < info->nodes + info->n_nodes;
@@ -132,7 +124,7 @@ static const char *target_of(const struct member *m) {
 /* Backups then know the old key's id, so a cluster that is restored with that key can report it. */
 static void note_retired(const struct invocation *x) {
         const char *id = x->members->state.current;
-        const int r = !x->has_old_nodes && id[0] && !streq(id, target_of(x->members))
+        const int r = id[0] && !streq(id, target_of(x->members))
                               ? drmq_config_set(x->view->client,
                                                 setup_text(RETIRED_KEY_PREFIX "%s", id),
                                                 x->name)
@@ -286,9 +278,6 @@ static int finish(struct invocation *x) {
         if (x->kind == KEY_CA && !x->members->state.has_issuer)
                 log_warning(
                         "The rotation has not replaced the nodes' TLS keys. If one has leaked, give that node a new key and certificate");
-        else if (x->kind == KEY_CA && x->has_old_nodes)
-                log_warning(
-                        "Nodes before version 0.7.0 have kept their TLS keys. Rotate the CA again after the upgrade");
         log_info(
                 "The rotation (%s) is finished. Save the keys again, because backups do not contain them",
                 x->name);

@@ -263,13 +263,6 @@ post_numbers() {
         [ "$(ls 2/keys)" = cluster-secret ]
 }
 
-@test "a rotation waits for feature level 10" {
-        mkdir 1
-        start 1 --data-dir 1/data --port 0 --listen "unix:$top/1/node1.sock" --set cluster.feature_level=9
-        wait_until on 1 status
-        fails 'Upgrade all nodes first' drmqctl cluster rotate secret -b "unix:$top/1/node1.sock"
-}
-
 @test "the operator's own CA is replaced when the nodes have their new certificates" {
         for ca in first second; do
                 mkdir $ca
