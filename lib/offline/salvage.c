@@ -1178,7 +1178,7 @@ static int salvage_job_records(struct writer_log *l, const struct state *message
         int r = 0;
 
         if (messages->groups.ids.has_rules) {
-                job_write_rules(&rules, &(struct job_ids){}, FEATURE_LEVEL_JOB_RULES);
+                job_write_rules(&rules, &(struct job_ids){});
                 r = append_operations(l, &rules);
         }
         MAP_FOREACH(&messages->partitions, n) {

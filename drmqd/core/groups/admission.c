@@ -221,28 +221,23 @@ static void span_on_damage(struct admission *a, const struct group *g, struct sp
 
 /* Returns the number of operations that it wrote. */
 static size_t span_admit(struct admission *a, const struct group *g, const struct span *s) {
-        const bool may_park =
-                broker_metadata_state(a->broker)->cluster.feature_level >= FEATURE_LEVEL_PARKING;
         struct offsets *unread = group_keys_unread(g, s->level);
         size_t n_ops = 0;
 
         for (uint64_t at = s->first, end; (at = offsets_next(unread, at)) < s->read_end; at = end) {
                 end = MIN(s->read_end, offsets_next_gap(unread, at));
-                (may_park ? group_write_admit_runs
-                          : group_write_admit)(coordinator_write(a->coordinator),
-                                               g,
-                                               at,
-                                               s->hashes + (at - s->first),
-                                               (size_t) (end - at));
+                group_write_admit_runs(coordinator_write(a->coordinator),
+                                       g,
+                                       at,
+                                       s->hashes + (at - s->first),
+                                       (size_t) (end - at));
                 n_ops++;
         }
         return n_ops;
 }
 
-static bool must_start_counting(const struct admission *a, const struct group *g) {
-        return group_keys_are_fair(g) && !group_keys_count_running(g) &&
-               broker_metadata_state(a->broker)->cluster.feature_level >=
-                       FEATURE_LEVEL_COUNT_RUNNING;
+static bool must_start_counting(const struct group *g) {
+        return group_keys_are_fair(g) && !group_keys_count_running(g);
 }
 
 static void admit(struct admission *a, struct flight *f) {
@@ -262,7 +257,7 @@ static void admit(struct admission *a, struct flight *f) {
                 group_write_tick(coordinator_write(a->coordinator));
                 return;
         }
-        if (must_start_counting(a, g)) {
+        if (must_start_counting(g)) {
                 group_write_count_running(coordinator_write(a->coordinator), g);
                 n_ops++;
         }
@@ -333,7 +328,7 @@ static int start_job(struct admission *a, const struct group *g) {
         for (unsigned level = PRIORITY_LEVELS; level-- > 0;)
                 if (!must_save_space(a, g, level))
                         plan_level(a, g, level);
-        if (a->n_spans == 0 && !must_start_counting(a, g))
+        if (a->n_spans == 0 && !must_start_counting(g))
                 return 0;
 
         for (struct span *s = a->spans; s < a->spans + a->n_spans; s++)

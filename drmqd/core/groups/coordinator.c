@@ -257,13 +257,11 @@ static void on_enabled(struct waiter *w, _unused_ int error) {
 
 static void coordinator_enable(struct coordinator *c,
                                struct enabling *e,
-                               uint32_t feature_level,
                                void (*write_operation)(struct byte_writer *w)) {
         _cleanup_(byte_writer_done) struct byte_writer w = {};
         struct proposal *p;
 
-        if (e->is_in_flight ||
-            broker_metadata_state(c->broker)->cluster.feature_level < feature_level)
+        if (e->is_in_flight)
                 return;
 
         write_operation(&w);
@@ -278,13 +276,12 @@ static void coordinator_enable(struct coordinator *c,
 
 void coordinator_index_delays(struct coordinator *c) {
         if (!c->shard->state->groups.delays.is_enabled)
-                coordinator_enable(c, &c->delays, FEATURE_LEVEL_DELAYS, group_write_index_delays);
+                coordinator_enable(c, &c->delays, group_write_index_delays);
 }
 
 void coordinator_index_priorities(struct coordinator *c) {
         if (!c->shard->state->groups.has_priorities)
-                coordinator_enable(
-                        c, &c->priorities, FEATURE_LEVEL_PRIORITIES, group_write_index_priorities);
+                coordinator_enable(c, &c->priorities, group_write_index_priorities);
 }
 
 static void claims_clear(struct coordinator *c) {
@@ -390,7 +387,6 @@ void coordinator_follow_window(struct coordinator *c) {
                 return;
         metadata = broker_metadata_state(b);
         if (c->shard->number == SHARD_METADATA || b->stage != BROKER_SERVING ||
-            metadata->cluster.feature_level < FEATURE_LEVEL_IDS ||
             metadata->cluster.n_setting_changes != b->n_setting_changes ||
             metadata->time_ms < logged->as_of_ms || io_now(b->io) < c->window_usec)
                 return;
@@ -535,8 +531,6 @@ write_reason(struct coordinator *c, const struct member *m, const char *what, co
                                          .failure = { .kind = FAILURE_REASON,
                                                       .text = (const uint8_t *) text } };
 
-        if (broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_FAILURES)
-                return;
         (void) snprintf(text, sizeof(text), "%s%s%s %s", what, m->name[0] ? " " : "", m->name, how);
         report.failure.n_text = strlen(text);
         if (m->n_leased > 0 &&
@@ -806,16 +800,15 @@ static void coordinator_on_deadline(struct io_timer *t, void *userdata) {
 
 /* ---- Time ---- */
 
-static bool timer_clock_is_off(const struct broker *b, struct shard *s) {
+static bool timer_clock_is_off(struct shard *s) {
         const int64_t error_ms = shard_timer_ms(s) - shard_now_ms(s);
 
         return (error_ms > TIMER_ERROR_MS_MAX || error_ms < -TIMER_ERROR_MS_MAX) &&
-               s->number != SHARD_METADATA &&
-               broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_TIMER_CLOCK;
+               s->number != SHARD_METADATA;
 }
 
-int64_t coordinator_now_ms(const struct broker *b, struct shard *s) {
-        return timer_clock_is_off(b, s) ? shard_now_ms(s) : shard_timer_ms(s);
+int64_t coordinator_now_ms(struct shard *s) {
+        return timer_clock_is_off(s) ? shard_now_ms(s) : shard_timer_ms(s);
 }
 
 static void coordinator_watch_due(struct coordinator *c);
@@ -844,7 +837,7 @@ static void coordinator_on_due(struct io_timer *t, void *userdata) {
         (void) t;
         if (!c->is_leading || c->shard->is_stopping)
                 return;
-        if (timer_clock_is_off(c->broker, c->shard))
+        if (timer_clock_is_off(c->shard))
                 timer_clock_write(
                         coordinator_write(c),
                         (uint64_t) MAX(shard_append_time_ms(c->shard) - shard_now_ms(c->shard),
@@ -858,9 +851,8 @@ static void coordinator_on_due(struct io_timer *t, void *userdata) {
 
 static void coordinator_watch_due(struct coordinator *c) {
         const int64_t now_ms = shard_timer_ms(c->shard);
-        const int64_t due_ms = timer_clock_is_off(c->broker, c->shard)
-                                       ? now_ms
-                                       : groups_due_ms(&c->shard->state->groups);
+        const int64_t due_ms =
+                timer_clock_is_off(c->shard) ? now_ms : groups_due_ms(&c->shard->state->groups);
         /* The wall clock may be set meanwhile. */
         const int64_t wait_ms =
                 MIN(due_ms - MIN(now_ms, due_ms), (int64_t) (USEC_PER_MINUTE / USEC_PER_MSEC));
@@ -929,8 +921,7 @@ static void coordinator_become_fair(struct coordinator *c) {
 
         if (gs->is_fair || c->is_becoming_fair || c->shard->is_stopping ||
             (gs->n_failed == 0 && groups_n_delayed(gs) < MANY_DELAYED) ||
-            c->broker->stage != BROKER_SERVING ||
-            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_RETRY_ORDER)
+            c->broker->stage != BROKER_SERVING)
                 return;
         c->is_becoming_fair = true;
         c->fair_ask = (struct group_ask){ .first = c->n_ops, .on_done = on_fair };

@@ -134,11 +134,11 @@ void coordinator_extend(struct coordinator *c, struct lease *l);
 /* The member has asked for its messages, but they cannot be read yet. Extends the leases that wait for that. */
 void coordinator_extend_unsent(struct coordinator *c, struct member *m);
 
-/* Call it before a delayed batch is proposed. If the feature level allows it, it first proposes the entry
- * that enables the delay index. If that fails, each group defers the batch on its own. */
+/* Call it before a delayed batch is proposed. It first proposes the entry that enables
+ * the delay index. If that fails, each group defers the batch on its own. */
 void coordinator_index_delays(struct coordinator *c);
-/* The same for a batch with a priority. libdrmq sends none below the feature level. */
+/* The same for a batch with a priority. */
 void coordinator_index_priorities(struct coordinator *c);
 /* The time that decides whether a delayed message is due: shard_timer_ms(), or the wall clock while a
  * correction of the former has yet to be applied. */
-int64_t coordinator_now_ms(const struct broker *b, struct shard *s);
+int64_t coordinator_now_ms(struct shard *s);

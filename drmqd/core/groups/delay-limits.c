@@ -34,7 +34,7 @@ bool delay_limits_reject(const struct broker *b,
         const uint64_t n_failed = s->state->groups.n_failed;
         const struct group *g;
 
-        if (n_delayed >= b->delayed_max && not_before_ms > coordinator_now_ms(b, s)) {
+        if (n_delayed >= b->delayed_max && not_before_ms > coordinator_now_ms(s)) {
                 if (r)
                         request_fail(r,
                                      DRMQ_ERROR_BUSY,

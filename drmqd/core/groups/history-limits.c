@@ -24,8 +24,6 @@ static struct history_limits wanted_limits(const struct broker *b, const struct 
         const uint64_t time_ms = (uint64_t) MAX(metadata->time_ms, INT64_C(1));
         struct history_limits l = s->state->groups.history.limits;
 
-        if (metadata->cluster.feature_level < FEATURE_LEVEL_HISTORY)
-                return l;
         if (l.as_of_ms == 0 ||
             (metadata->cluster.n_setting_changes == b->n_setting_changes && time_ms >= l.as_of_ms))
                 l = (struct history_limits){ b->history_bytes, b->history_age_ms, time_ms, false };
@@ -35,10 +33,9 @@ static struct history_limits wanted_limits(const struct broker *b, const struct 
         return l;
 }
 
-/* Shares matter only near the limit. Until they are logged, the tools of earlier releases can read the shard's backups. */
-static bool needs_shares(const struct broker *b, const struct run_history *h, uint64_t max_bytes) {
+/* Shares matter only near the limit. */
+static bool needs_shares(const struct run_history *h, uint64_t max_bytes) {
         return !h->has_shares && max_bytes > 0 &&
-               broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_HISTORY_SHARES &&
                (h->n_bytes > HISTORY_BYTES_DEFAULT / 64 || max_bytes < HISTORY_BYTES_DEFAULT);
 }
 
@@ -47,7 +44,7 @@ bool history_prepare(struct broker *b, struct shard *s, struct byte_writer *w) {
         const struct history_limits l = wanted_limits(b, s);
 
         h->observer = (struct run_observer){ count_run, b, s };
-        if (needs_shares(b, h, l.max_bytes))
+        if (needs_shares(h, l.max_bytes))
                 run_history_write_shares(w ?: coordinator_write(s->coordinator));
         if (l.max_bytes != h->limits.max_bytes ||
             (l.max_bytes > 0 &&

@@ -194,8 +194,7 @@ static bool may_sweep(const struct idle_sweeper *x) {
         const struct shard *s = x->shard;
 
         return x->broker->stage == BROKER_SERVING && shard_is_writable(s) && !s->is_stopping &&
-               s->state->positions.n_nodes + s->state->groups.by_id.n_nodes > 0 &&
-               broker_metadata_state(x->broker)->cluster.feature_level >= FEATURE_LEVEL_LAST_USE;
+               s->state->positions.n_nodes + s->state->groups.by_id.n_nodes > 0;
 }
 
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {

@@ -21,8 +21,7 @@ bool letter_reader_is_new(const struct broker *b,
         const struct topic_partition *tp = state_topic_partition(metadata, partition_id);
         char owner[TOPIC_NAME_MAX + 1];
 
-        return metadata->cluster.feature_level >= FEATURE_LEVEL_ROLES && tp &&
-               dead_letter_split(tp->topic->name, owner) && streq(owner, q->group) &&
+        return tp && dead_letter_split(tp->topic->name, owner) && streq(owner, q->group) &&
                role_is_new(groups_find(&s->state->groups, partition_id, q->group), role_of(q));
 }
 

@@ -56,9 +56,7 @@ void outputs_on_rejected(struct shard *s, enum room room, const struct settle_ro
         if (!shard_is_writable(s) || s->is_stopping)
                 return;
         /* An entry is also rejected together with an earlier one. */
-        may_stall = !shard_has_room(s, room) &&
-                    broker_metadata_state(coordinator_output_watch(s->coordinator)->broker)
-                                    ->cluster.feature_level >= FEATURE_LEVEL_STALLS;
+        may_stall = !shard_has_room(s, room);
         for (const struct settle_row *row = rows; row < rows + n; row++) {
                 const struct group *g = groups_find_id(&s->state->groups, le64_get(row->group_id));
                 struct lease *l = g ? group_lease(g, le64_get(row->first_offset)) : NULL;

@@ -47,7 +47,7 @@ size_t pauses_write(struct byte_writer *w,
         size_t n_new = 0;
         bool is_whole;
 
-        if (pauses_n_changes(q) == 0 || metadata->cluster.feature_level < FEATURE_LEVEL_PAUSE_MARKS)
+        if (pauses_n_changes(q) == 0)
                 return 0;
 
         is_whole = q->is_whole_group ? q->n_paused_topic > 0
@@ -83,9 +83,6 @@ void pauses_compare(
         const struct groups *gs = &s->state->groups;
         const char *previous = "";
         bool is_whole = false;
-
-        if (metadata->cluster.feature_level < FEATURE_LEVEL_PAUSE_MARKS)
-                return;
 
         MAP_FOREACH(&metadata->group_configs, n) {
                 const struct group_config *c = CONTAINER_OF(n, struct group_config, by_key);

@@ -7,7 +7,7 @@
  * A pause is part of a group's state on each partition. Shard 0 keeps a mark for each topic that says whether the group
  * is paused on its first partition, and one more if the group was paused as a whole (state/groups/settings/group-stored.h). The
  * client stores the marks with the pause. The leader of the first partition corrects them (groups/settings.h), so they
- * also follow older clients, mirrors and restores.
+ * also follow mirrors, restores, and pauses that were stored without marks.
  *
  *  I1  If the marks cover a partition, the operation that creates the group there is followed by a pause in the same entry.
  *  I2  The mark of the whole group counts only while the group is paused on a topic that exists.

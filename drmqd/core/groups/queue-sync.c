@@ -92,7 +92,7 @@ static bool log_declared(struct broker *b, struct shard *s, const struct topic *
         bool has_logged_role = false;
         size_t n = 0;
 
-        if (!topic_declared_group(broker_metadata_state(b), t, name) || topic_is_mirrored(t))
+        if (!topic_declared_group(t, name) || topic_is_mirrored(t))
                 return false;
 
         const bool reserves = !commits_offsets(b, t, name);
@@ -110,8 +110,7 @@ static bool log_declared(struct broker *b, struct shard *s, const struct topic *
                         (void) pauses_log(b, s, name, &id, 1);
                         n++;
                 }
-                if ((changes ? reserves : g != NULL) &&
-                    broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ROLES)
+                if (changes ? reserves : g != NULL)
                         has_logged_role |= log_roles(s, t->partitions[i], name, g);
         }
         return n > 0 || has_logged_role;
@@ -122,8 +121,7 @@ void queues_log_late(struct broker *b, struct shard *s, const char *group, uint6
         const struct topic_partition *tp = state_topic_partition(metadata, partition_id);
         const struct partition *p = state_partition(s->state, partition_id);
 
-        if (metadata->cluster.feature_level >= FEATURE_LEVEL_DECLARED_GROUPS && p && tp &&
-            !groups_find(&s->state->groups, partition_id, group) &&
+        if (p && tp && !groups_find(&s->state->groups, partition_id, group) &&
             !companion_origin(tp->topic->name) && partition_missed(p).n > 0)
                 reservation_write(coordinator_write(s->coordinator),
                                   group,

@@ -31,8 +31,7 @@ const char *redrive_set_owner(const struct broker *b,
 
         for (size_t i = 0; i < n; i++)
                 has_target |= line_has_name(settings[i]->config, QUEUE_DEAD_TARGET);
-        if (!has_target ||
-            broker_metadata_state(b)->cluster.feature_level < FEATURE_LEVEL_EXACT_QUEUES)
+        if (!has_target)
                 return NULL;
         (void) config_text_change(d->configs, QUEUE_DEAD_OWNER);
         if (!queue_config_string(d->configs, QUEUE_DEAD_TARGET, target, sizeof(target)))

@@ -3,8 +3,8 @@
 
 /*
  * A redrive policy moves messages with the rights and the quota of the client that set it. That owner is the first
- * line of the queue's configs, which clients neither see nor write. A policy from before
- * FEATURE_LEVEL_EXACT_QUEUES has no owner, and is not checked.
+ * line of the queue's configs, which clients neither see nor write. A policy that was stored without an owner
+ * is not checked.
  */
 
 #include "drmqd/core/conn/owner.h"

@@ -76,7 +76,6 @@ void retirement_watch(struct retirement *r, const struct group *g) {
         const bool is_idle = r->group_ids.chunks.n_nodes == 0;
 
         if ((g->n_waiting[WAITING_DYING] > 0 || may_expire(g)) && group_keys_n_blocked(g) > 0 &&
-            broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_PARKING &&
             offsets_add(&r->group_ids, g->id, g->id) >= 0 && is_idle)
                 start_timer(r);
 }

@@ -2,10 +2,7 @@
 /* The invariants are those of settings.h. */
 #include "drmqd/core/groups/settings.h"
 
-#include <inttypes.h>
-
 #include "base/alloc.h"
-#include "base/messages.h"
 #include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/groups/admission.h"
 #include "drmqd/core/groups/coordinator.h"
@@ -31,7 +28,7 @@
 /* A change of any of these starts a round. */
 struct inputs {
         uint64_t term, n_pool_changes, n_ordered_groups;
-        uint64_t n_config_changes, n_cluster_changes, next_partition_id, n_topics, feature_level;
+        uint64_t n_config_changes, n_cluster_changes, next_partition_id, n_topics;
 };
 
 struct settings_sync {
@@ -49,68 +46,7 @@ struct settings_sync {
         bool is_proposing;
 };
 
-/* ---- A shard's share ---- */
-
-struct share {
-        const struct broker *broker;
-        const struct state *metadata;
-        struct offsets counted;                 /* topics, by their first partition */
-        uint32_t weights[SHARD_NUMBER_MAX + 1]; /* partitions, by shard */
-        uint64_t last_shard;
-};
-
-static void share_count(struct share *x, uint64_t partition_id) {
-        const struct topic_partition *tp = state_topic_partition(x->metadata, partition_id);
-        const struct topic *t = tp ? tp->topic : NULL;
-
-        if (!t || offsets_has(&x->counted, t->partitions[0]->id))
-                return;
-        /* If an allocation fails, the topic counts again, and the next round corrects the share. */
-        (void) offsets_add(&x->counted, t->partitions[0]->id, t->partitions[0]->id);
-        for (uint32_t i = 0; i < t->n_partitions; i++) {
-                const uint64_t shard = broker_shard_of(x->broker, t->partitions[i]);
-
-                if (shard <= SHARD_NUMBER_MAX) {
-                        x->weights[shard]++;
-                        x->last_shard = MAX(x->last_shard, shard);
-                }
-        }
-}
-
-static void share_count_known(struct share *x, const struct shard *s, const char *group) {
-        for (const struct group_config *c = stored_first_topic(x->metadata, group); c;
-             c = stored_next_topic(c))
-                share_count(x, stored_topic_id(c));
-        for (const struct group *g = group_next_named(&s->state->groups, group, 0); g;
-             g = group_next_named(&s->state->groups, group, g->id + 1))
-                share_count(x, g->partition->id);
-}
-
-/* Reduces the limits in @r to the share of shard @number. Returns the number of shards that have one. */
-static uint32_t share_divide(const struct share *x, uint64_t number, struct group_rules *r) {
-        const uint64_t own = MAX(x->weights[number], 1u);
-        uint64_t before = 0, total = own, spare;
-        uint32_t n_shards = 1;
-
-        for (uint64_t i = 0; i <= x->last_shard; i++) {
-                if (i == number || x->weights[i] == 0)
-                        continue;
-                before += i < number ? x->weights[i] : 0;
-                total += x->weights[i];
-                n_shards++;
-        }
-        if (r->rate > 0) {
-                const uint64_t scale = (total - 1) / GROUP_WEIGHT_MAX + 1;
-
-                r->weight = n_shards == 1 ? 1 : (uint32_t) MAX(own / scale, UINT64_C(1));
-                r->total_weight = n_shards == 1 ? 1 : (uint32_t) (total / scale);
-        }
-        spare = r->concurrency - MIN(n_shards, r->concurrency); /* I3 */
-        if (r->concurrency > 0)
-                r->concurrency =
-                        (uint32_t) (1 + spare * (before + own) / total - spare * before / total);
-        return n_shards;
-}
+/* ---- Rules ---- */
 
 static uint32_t limit_of(struct stored v) {
         return v.value == DRMQ_GROUP_OFF ? 0 : v.value;
@@ -168,52 +104,22 @@ static void log_bind(struct shard *s, const char *scope, uint64_t partition_id) 
 }
 
 /* Logs the rules of a scope, unless @only_if_changed is set and the shard has them. Returns the number of operations. */
-static size_t log_rules(struct broker *b,
-                        struct shard *s,
-                        const char *group,
-                        const uint64_t *ids,
-                        size_t n,
-                        bool only_if_changed) {
+static size_t
+log_rules(struct broker *b, struct shard *s, const char *group, bool only_if_changed) {
         const struct group_pool *p = group_pool_find(&s->state->groups, group);
         struct group_rules rules = rules_stored(broker_metadata_state(b), group);
-        const uint32_t concurrency = rules.concurrency;
-        const bool has_slots =
-                broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_SLOTS;
-        uint32_t n_shards = 0;
         size_t n_ops = 1;
 
-        if (has_slots) {
-                rules.weight = rules.total_weight = rules.rate > 0;
-        } else if (rules_have_limit(&rules)) {
-                struct share x = { .broker = b, .metadata = broker_metadata_state(b) };
-
-                offsets_init(&x.counted);
-                share_count_known(&x, s, group);
-                for (size_t i = 0; i < n; i++)
-                        share_count(&x, ids[i]);
-                offsets_done(&x.counted);
-                n_shards = share_divide(&x, s->number, &rules);
-        }
+        rules.weight = rules.total_weight = rules.rate > 0;
         if (p ? only_if_changed && memcmp(&rules, &p->rules, sizeof(rules)) == 0
               : rules_are_empty(&rules))
                 return 0;
 
-        if (concurrency > 0 && concurrency < n_shards)
-                trace(b->tracer,
-                      LOG_WARNING,
-                      DRMQ_MESSAGE_GROUP_LIMIT_RAISED,
-                      FIELDS(FIELD_SHARD(s->number), FIELD_GROUP(group)),
-                      "Group %s has a concurrency of %" PRIu32
-                      ", but its partitions are on %" PRIu32
-                      " shards, and each of them can lease one message",
-                      group,
-                      concurrency,
-                      n_shards);
         if (!p || rules.per_key != p->rules.per_key || rules.fair != p->rules.fair)
                 announce_key_change(b, s, group);
         group_write_limits(coordinator_write(s->coordinator), group, &rules);
         /* A new pool has no slots until shard 0 grants them. */
-        for (enum slot_kind k = 0; has_slots && k < _SLOT_KIND_MAX; k++)
+        for (enum slot_kind k = 0; k < _SLOT_KIND_MAX; k++)
                 if (group_rules_n_slots(&rules, k) > 0) {
                         group_write_slots(coordinator_write(s->coordinator),
                                           group,
@@ -249,7 +155,7 @@ size_t settings_log_queues(
                 if (rules_are_empty(&rules))
                         continue;
                 if (tp->topic != previous)
-                        n_ops += log_rules(b, s, scope, NULL, 0, /* only_if_changed= */ true);
+                        n_ops += log_rules(b, s, scope, /* only_if_changed= */ true);
                 previous = tp->topic;
                 log_bind(s, scope, ids[i]);
                 n_ops++;
@@ -257,11 +163,10 @@ size_t settings_log_queues(
         return n_ops;
 }
 
-void settings_log(
-        struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n) {
+void settings_log(struct broker *b, struct shard *s, const char *group) {
         const struct topic *t = state_topic(broker_metadata_state(b), scope_topic(group) ?: "");
 
-        if (log_rules(b, s, group, ids, n, /* only_if_changed= */ false) == 0)
+        if (log_rules(b, s, group, /* only_if_changed= */ false) == 0)
                 return;
         for (uint32_t i = 0; t && i < t->n_partitions; i++)
                 if (broker_shard_of(b, t->partitions[i]) == s->number)
@@ -279,7 +184,7 @@ static bool log_changes(struct settings_sync *y) {
              i = map_next(i)) {
                 const struct group_pool *p = CONTAINER_OF(i, struct group_pool, by_name);
 
-                n += log_rules(y->broker, y->shard, p->name, NULL, 0, /* only_if_changed= */ true);
+                n += log_rules(y->broker, y->shard, p->name, /* only_if_changed= */ true);
         }
         for (struct map_node *i = map_first(&gs->pools.named); i && n < LOGGED_PER_ROUND_MAX;
              i = map_next(i)) {
@@ -288,8 +193,7 @@ static bool log_changes(struct settings_sync *y) {
 
                 if (!streq(name, previous) && !group_pool_find(gs, name) &&
                     stored_has_any(metadata, name))
-                        n += log_rules(
-                                y->broker, y->shard, name, NULL, 0, /* only_if_changed= */ true);
+                        n += log_rules(y->broker, y->shard, name, /* only_if_changed= */ true);
                 n += settings_log_queues(y->broker, y->shard, name, &g->partition->id, 1);
                 previous = name;
         }
@@ -300,12 +204,7 @@ static bool log_changes(struct settings_sync *y) {
                 const struct group_config *c = CONTAINER_OF(i, struct group_config, by_key);
 
                 if (slots_config_is_of(c, y->shard->number) && !group_pool_find(gs, c->group))
-                        n += log_rules(y->broker,
-                                       y->shard,
-                                       c->group,
-                                       NULL,
-                                       0,
-                                       /* only_if_changed= */ true);
+                        n += log_rules(y->broker, y->shard, c->group, /* only_if_changed= */ true);
         }
         return n > 0;
 }
@@ -522,7 +421,6 @@ void settings_sync_settle(struct settings_sync *y) {
                 .n_cluster_changes = metadata->cluster.n_changes,
                 .next_partition_id = metadata->next_partition_id,
                 .n_topics = metadata->topics.n_nodes,
-                .feature_level = metadata->cluster.feature_level,
         };
         if (memcmp(&now, &y->seen, sizeof(now)) != 0 && start_round_at(y, y->round_usec))
                 y->seen = now;

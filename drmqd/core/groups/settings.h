@@ -3,14 +3,11 @@
 
 /*
  * Copies the stored settings of lease groups (state/groups/settings/group-stored.h) into the log of a data shard that this
- * node leads (state/groups/settings/group-limits.h). Below FEATURE_LEVEL_SLOTS, the shard gets a share of the rate and of the
- * concurrency in proportion to its partitions of the group's topics; groups/slots.h divides them otherwise.
- * The shard of a topic's first partition reports to shard 0 that
- * the group reads the topic, so that shards without a partition of it can count it.
+ * node leads (state/groups/settings/group-limits.h). groups/slots.h divides the rate and the concurrency among
+ * the shards. The shard of a topic's first partition reports to shard 0 that a group with such a limit reads the topic.
  *
  *  I1  A group that a join creates gets its settings in the same entry, so nothing is leased without them.
  *  I2  A round starts only when shard 0 is current here, so a new leader never logs older settings.
- *  I3  Those shares of the concurrency add up to the limit, except that each shard gets at least 1.
  */
 
 #include "drmqd/core/node/core.h"
@@ -26,10 +23,9 @@ struct settings_sync *settings_sync_free(struct settings_sync *y);
 /* Call it after every event. It takes constant time, and only sets a timer. */
 void settings_sync_settle(struct settings_sync *y);
 
-/* Adds the group's settings to the coordinator's next entry, unless it has none here or on shard 0. @ids:
- * partitions that the group is about to join. @group may be the scope of a queue. */
-void settings_log(
-        struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n);
+/* Adds the group's settings to the coordinator's next entry, unless it has none here or on shard 0. @group
+ * may be the scope of a queue. */
+void settings_log(struct broker *b, struct shard *s, const char *group);
 /* Adds the settings of the group's queues for those of @ids that lack them. It must follow the operations that create
  * the group there. Returns the number of operations. */
 size_t settings_log_queues(

@@ -442,8 +442,7 @@ static void round_send(struct round *x) {
 
 static bool may_act(const struct slots *x) {
         return x->broker->stage == BROKER_SERVING && shard_is_writable(x->shard) &&
-               !x->shard->is_stopping &&
-               broker_metadata_state(x->broker)->cluster.feature_level >= FEATURE_LEVEL_SLOTS;
+               !x->shard->is_stopping;
 }
 
 static void resume_deferred(struct slots *x, usec_t now_usec) {
@@ -538,7 +537,7 @@ static void deferred_add(struct deferred *d, struct slots *x, const char *scope)
                 return;
         if (!p || !pool_has_limit(p, &limits, SLOT_CONCURRENCY) ||
             !pool_has_limit(p, &limits, SLOT_RATE))
-                settings_log(x->broker, x->shard, scope, /* ids= */ NULL, 0);
+                settings_log(x->broker, x->shard, scope);
         memcpy(d->scopes[d->n_scopes++], scope, strnlen(scope, TOPIC_NAME_MAX));
 }
 

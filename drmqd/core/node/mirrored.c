@@ -4,10 +4,6 @@
 #include "base/text/parse.h"
 #include "drmqd/core/node/route.h"
 
-bool has_standby_level(const struct broker *b) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_STANDBY;
-}
-
 bool mirror_rejects_writers(const struct broker *b, uint64_t partition_id) {
         const struct topic_partition *tp =
                 state_topic_partition(broker_metadata_state(b), partition_id);

@@ -10,8 +10,6 @@
         "Topic %s is a mirror of another cluster, and is read-only. To stop mirroring and accept " \
         "writes, run: drmqctl mirrors promote %s"
 
-/* Whether the cluster is at FEATURE_LEVEL_STANDBY. */
-bool has_standby_level(const struct broker *b);
 /* Whether the partition rejects every writer but its mirror. */
 bool mirror_rejects_writers(const struct broker *b, uint64_t partition_id);
 /* Whether a mirror with @epoch may write to the partition, which is on @s. */

@@ -51,9 +51,6 @@ static bool start_cleaners(struct request *r) {
         struct broker *b = r->broker;
         const struct state *metadata = broker_metadata_state(b);
 
-        if (!policies_are_known(r))
-                return false;
-
         for (size_t i = 0; i < b->n_shards; i++) {
                 struct shard *s = b->shards[i];
 

@@ -94,10 +94,6 @@ static const struct state *metadata_of(const struct enforcer *e) {
         return broker_metadata_state(e->broker);
 }
 
-static bool has_level(const struct enforcer *e) {
-        return metadata_of(e)->cluster.feature_level >= FEATURE_LEVEL_POLICIES;
-}
-
 static bool may_act(const struct enforcer *e) {
         return e->broker->stage == BROKER_SERVING && shard_is_writable(e->shard) &&
                !e->shard->is_stopping && !e->is_frozen;
@@ -419,14 +415,8 @@ static void on_barrier(struct shard_read *read, int error) {
         struct enforcer *e = CONTAINER_OF(read, struct enforcer, barrier);
         int64_t now_ms;
 
-        if (!may_act(e) || e->term != e->shard->led_term || (error < 0 && has_level(e))) {
+        if (!may_act(e) || e->term != e->shard->led_term || error < 0) {
                 round_end(e, -ECANCELED);
-                return;
-        }
-        if (!has_level(e)) {
-                e->must_sync_all = e->must_enable_cleaner = false;
-                release_limits(e);
-                round_end(e, 0);
                 return;
         }
 
@@ -474,8 +464,7 @@ static void on_timer(struct io_timer *t, void *userdata) {
 
 static void notice_changes(struct enforcer *e) {
         const struct state *metadata = metadata_of(e);
-        const usec_t max_age_usec =
-                has_level(e) ? e->broker->shard_config.retention.max_age_usec : 0;
+        const usec_t max_age_usec = e->broker->shard_config.retention.max_age_usec;
 
         if (e->term == e->shard->led_term && e->n_cluster_changes == metadata->cluster.n_changes &&
             e->max_age_usec == max_age_usec)
@@ -521,7 +510,7 @@ static void notice_padding(struct enforcer *e) {
         const struct shard *s = e->shard;
         struct shard_log_segment open;
 
-        if (s->state->policies.is_enabled || !has_level(e))
+        if (s->state->policies.is_enabled)
                 return;
         shard_log_segment(s->log, shard_log_n_segments(s->log) - 1, &open);
         if (shard_log_is_below_reserve(s->log) && open.used_bytes >> 20 != e->open_mib) {

@@ -403,7 +403,7 @@ static void item_set_times(const struct fetch *f, struct fetch_item *item, struc
                              item[-1].partition_id == item->partition_id &&
                              item[-1].time_ms != INT64_MAX;
 
-        item->time_ms = follows ? item[-1].time_ms : coordinator_now_ms(f->broker, s);
+        item->time_ms = follows ? item[-1].time_ms : coordinator_now_ms(s);
         item->wall_ms = follows ? item[-1].wall_ms : shard_expiry_ms(s);
 }
 

@@ -40,7 +40,6 @@ struct hasher {
         int64_t now_ms;
         bool tries_both;
         bool shares_ids, shares_tokens;
-        bool separates_requests;
         const char *user;
         const uint64_t *tokens;
         int64_t *times; /* of the messages, if the request has no tokens */
@@ -132,15 +131,9 @@ bool produce_keys_is_known(const struct produce_keys *ks,
                                            (k->fingerprint & ID_PARTITION_BITS));
                 return true;
         }
-        if (k && k->n_results == 0 && x->is_in_doubt)
+        if (!k || (k->n_results == 0 && x->is_in_doubt))
                 return false;
-        if (!k || !ks->until_finished || claim->key.hash == 0)
-                return k && report_key(k, ret);
-        /* While shards cannot ask each other, an id returns to the shard of its last job. */
-        ret->fingerprint = le64_of(k->fingerprint);
-        ret->end_offset = le64_of(0);
-        return broker_metadata_state(ks->broker)->cluster.feature_level < FEATURE_LEVEL_JOB_RULES &&
-               is_elsewhere(ks, k, s);
+        return (!ks->until_finished || claim->key.hash == 0) && report_key(k, ret);
 }
 
 void produce_keys_write_jobs(struct produce_keys *ks,
@@ -184,9 +177,7 @@ void produce_keys_write_jobs(struct produce_keys *ks,
                         }
                 }
                 w->failed |= ids.failed;
-                if (broker_metadata_state(ks->broker)->cluster.feature_level >=
-                    FEATURE_LEVEL_HISTORY)
-                        job_id_texts_write(w, s->partition_id, ids.data, ids.size);
+                job_id_texts_write(w, s->partition_id, ids.data, ids.size);
         }
 }
 
@@ -210,7 +201,7 @@ static bool is_in_doubt(const struct produce_keys *ks, const struct hasher *h) {
                 return false;
         if (ks->is_placed) /* a split may have left a copy of the placement here */
                 return id_mark_find(h->shard, &x->hash);
-        if (!k || broker_metadata_state(ks->broker)->cluster.feature_level < FEATURE_LEVEL_ID_MOVES)
+        if (!k)
                 return false;
         difference = k->fingerprint ^ x->fingerprint;
         return ((difference & ID_PARTITION_BITS) != 0 && (difference & ~ID_PARTITION_BITS) != 0) ||
@@ -330,7 +321,7 @@ static void add_key(struct produce_keys *ks, struct hasher *h, const void *text,
             try_hash(ks, h, is_named, text, n) || (h->shares_ids && try_shared(ks, h, text, n)) ||
             (!ks->until_finished && try_others(ks, h, text, n)))
                 ks->has_duplicate = true;
-        if (h->separates_requests && (!ks->is_id || has_prefix(text, n, KEY_AUTO_PREFIX)))
+        if (!ks->is_id || has_prefix(text, n, KEY_AUTO_PREFIX))
                 ks->owner_flags = ks->keys[ks->n].owner_flag = KEY_OWNER_REQUESTS;
         ks->n++;
 }
@@ -470,8 +461,7 @@ int produce_keys_new(const struct request *r,
         _cleanup_(mem_freep) struct produce_keys *ks = keys_allocate(n_max, q->other_senders);
         const struct state *metadata = broker_metadata_state(r->broker);
         const char *topic = state_topic_partition(metadata, q->topic_id)->topic->name;
-        const bool is_of_step = metadata->cluster.feature_level >= FEATURE_LEVEL_STEPS &&
-                                !q->is_id && has_prefix(q->key.data, q->key.len, STEP_KEY_PREFIX);
+        const bool is_of_step = !q->is_id && has_prefix(q->key.data, q->key.len, STEP_KEY_PREFIX);
         const bool is_of_outbox = r->type == FRAME_STEP_APPEND &&
                                   has_prefix(q->key.data, q->key.len, OUTBOX_KEY_PREFIX);
         const char *user = is_of_step                      ? STEP_KEY_PREFIX
@@ -486,7 +476,6 @@ int produce_keys_new(const struct request *r,
                 .now_ms = shard_append_time_ms(s),
                 /* A key from before the upgrade may be stored or, until an owned one is applied, in flight. */
                 .tries_both = stored->n_owned == 0 || stored->n_owned < stored->n_keys,
-                .separates_requests = metadata->cluster.feature_level >= FEATURE_LEVEL_REQUEST_KEYS,
                 .shares_ids = !is_of_outbox && shares_ids(r, q),
                 .user = user,
                 .tokens = q->token,
@@ -499,9 +488,7 @@ int produce_keys_new(const struct request *r,
                 return -ENOMEM;
         if (!read_others(ks, &h, r, topic, q->other_senders))
                 return -EBADMSG;
-        /* An earlier leader may have known of the level before this node does. */
-        if (metadata->cluster.feature_level >= FEATURE_LEVEL_KEY_OWNERS || stored->n_owned > 0)
-                ks->owner = KEY_OWNER_SHARED + (uint64_t) crc32c(0, user, strlen(user));
+        ks->owner = KEY_OWNER_SHARED + (uint64_t) crc32c(0, user, strlen(user));
         ks->n_partitions = q->n_partitions;
         ks->max_age_ms = q->is_id ? q->max_age_ms : 0;
         ks->is_id = q->is_id;
@@ -512,8 +499,7 @@ int produce_keys_new(const struct request *r,
         ks->broker = r->broker;
         ks->topic_id = q->topic_id;
         /* An id with a time limit is one of SQS, whose messages have ids of their own. */
-        ks->records_jobs = q->is_id && (q->max_age_ms == 0 || q->until_finished) &&
-                           metadata->cluster.feature_level >= FEATURE_LEVEL_JOB_IDS;
+        ks->records_jobs = q->is_id && (q->max_age_ms == 0 || q->until_finished);
         scope_init(&h.by_name, topic, strlen(topic) + 1, user, q->is_id);
         scope_init(&h.by_id, &id, sizeof(id), user, q->is_id);
         if (h.shares_ids || h.shares_tokens)
@@ -616,24 +602,21 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
 
         if (!ks->records_jobs || ks->ticket > 0)
                 return true;
-        if (ks->until_finished ||
-            broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_JOB_RULES) {
-                for (size_t i = 0; i < ks->n; i++)
-                        ks->claims[i].asks_others = must_ask_others(ks, i, r, s);
-                n = claim_stored_ids(ks, s, claim_for_others(ks));
-                if (!id_guard_check(r, &guard, ks->claims, n, handler))
-                        return false;
-                for (size_t i = ks->n; i < n; i++) /* I3 of jobs/id-moves.h */
-                        if (ks->claims[i].is_stored_id && !ks->claims[i].is_held)
-                                id_claim_resolve(ks->claims + i,
-                                                 id_mark_find(s, &ks->keys[i % ks->n].hash));
-                for (size_t i = ks->n; i < n; i++)
-                        if (ks->claims[i].is_held && !ks->claims[i % ks->n].is_held)
-                                ks->claims[i % ks->n] = ks->claims[i];
-                for (size_t i = 0; ks->has_duplicate && i < ks->n; i++)
-                        if (ks->claims[i].is_held && leads_to_holder(ks, i, s))
-                                ks->claims[i].is_held = false;
-        }
+        for (size_t i = 0; i < ks->n; i++)
+                ks->claims[i].asks_others = must_ask_others(ks, i, r, s);
+        n = claim_stored_ids(ks, s, claim_for_others(ks));
+        if (!id_guard_check(r, &guard, ks->claims, n, handler))
+                return false;
+        for (size_t i = ks->n; i < n; i++) /* I3 of jobs/id-moves.h */
+                if (ks->claims[i].is_stored_id && !ks->claims[i].is_held)
+                        id_claim_resolve(ks->claims + i,
+                                         id_mark_find(s, &ks->keys[i % ks->n].hash));
+        for (size_t i = ks->n; i < n; i++)
+                if (ks->claims[i].is_held && !ks->claims[i % ks->n].is_held)
+                        ks->claims[i % ks->n] = ks->claims[i];
+        for (size_t i = 0; ks->has_duplicate && i < ks->n; i++)
+                if (ks->claims[i].is_held && leads_to_holder(ks, i, s))
+                        ks->claims[i].is_held = false;
         for (size_t i = 0; ks->replaces && i < ks->n; i++) {
                 ks->keys[i].has_predecessor = ks->claims[i].is_held;
                 ks->claims[i].is_held &=

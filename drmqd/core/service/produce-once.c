@@ -160,16 +160,12 @@ static void on_key_applied(struct waiter *waiter, int error) {
 }
 
 /* I3 of jobs/id-moves.h. A mark that names a message is not replaced by one that names none. */
-static void keep_displaced(struct byte_writer *w,
-                           const struct broker *b,
-                           struct shard *s,
-                           const struct key *placement) {
+static void keep_displaced(struct byte_writer *w, struct shard *s, const struct key *placement) {
         const struct key *old =
                 keys_find(&s->state->keys, &placement->hash, shard_append_time_ms(s));
 
         if (old && ((old->fingerprint ^ placement->fingerprint) & ID_PARTITION_BITS) != 0 &&
-            (old->n_results > 0 || !id_mark_find(s, &old->hash)) &&
-            broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ID_MOVES)
+            (old->n_results > 0 || !id_mark_find(s, &old->hash)))
                 id_mark_write(w, old);
 }
 
@@ -212,7 +208,7 @@ static int keys_propose(struct proposal *p,
                         }
                 }
                 if (ks->until_finished && k->n_results == 0)
-                        keep_displaced(w, ks->broker, s, k);
+                        keep_displaced(w, s, k);
                 key_write(w, k);
                 if (head_add_key(&s->head, shard_next_ticket(s), &k->hash) < 0 ||
                     (k->n_results > 0 && id_guard_note(p, s, ks->topic_id, &x->job) < 0) ||
@@ -225,9 +221,7 @@ static int keys_propose(struct proposal *p,
                 }
         }
         if (ks->records_jobs)
-                job_write_rules(w,
-                                &s->state->groups.ids,
-                                broker_metadata_state(ks->broker)->cluster.feature_level);
+                job_write_rules(w, &s->state->groups.ids);
         produce_keys_write_jobs(ks, s, p->slices, n_slices, w);
         return 0;
 }
@@ -294,38 +288,6 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The produce request is malformed");
                 return NULL;
         }
-        if (metadata->cluster.feature_level < FEATURE_LEVEL_KEYS) {
-                if (!request_await_metadata(r, produce_judge))
-                        request_fail(r,
-                                     DRMQ_ERROR_NOT_PERMITTED,
-                                     "Idempotency keys are not available until the cluster is at "
-                                     "feature level 6 (see drmqctl nodes)");
-                return NULL;
-        }
-
-        if (q->once->is_id && metadata->cluster.feature_level < FEATURE_LEVEL_IDS) {
-                if (!request_await_metadata(r, produce_judge))
-                        request_fail(
-                                r,
-                                DRMQ_ERROR_NOT_PERMITTED,
-                                "De-duplication ids are not available until the cluster is at feature level 8 (see drmqctl nodes)");
-                return NULL;
-        }
-
-        if (q->once->ids.len > 0 && metadata->cluster.feature_level < FEATURE_LEVEL_KEY_OWNERS) {
-                if (!request_await_metadata(r, produce_judge))
-                        request_fail(
-                                r,
-                                DRMQ_ERROR_NOT_PERMITTED,
-                                "A list of de-duplication ids needs feature level 9 (see drmqctl nodes)");
-                return NULL;
-        }
-
-        if (q->once->until_finished && metadata->cluster.feature_level < FEATURE_LEVEL_JOB_IDS) {
-                if (!request_await_metadata(r, produce_judge))
-                        request_fail(r, DRMQ_ERROR_NOT_PERMITTED, "%s", JOB_IDS_LEVEL_ERROR);
-                return NULL;
-        }
 
         id = q->once->topic_id;
         if (r->frame.table.size > 0 && state_topic_partition(metadata, id))
@@ -349,8 +311,7 @@ bool once_admit(struct request *r,
         struct shard *s = once_route(r, q);
         struct key_wait *w;
 
-        if (!s || !step_forward_admit(r, s, q->once) ||
-            !replace_admit(r, s, q->once, produce_judge))
+        if (!s || !step_forward_admit(r, s, q->once) || !replace_admit(r, s, q->once))
                 return false;
         if (produce_keys_new(r, s, q->once, &ks) == -EBADMSG) {
                 request_fail(r,

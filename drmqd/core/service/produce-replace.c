@@ -33,10 +33,7 @@ static bool has_marks(struct request *r, const struct shard *s, const struct top
         return false;
 }
 
-bool replace_admit(struct request *r,
-                   const struct shard *s,
-                   const Drmq__Proto__ProduceKey *q,
-                   void (*handler)(struct request *r)) {
+bool replace_admit(struct request *r, const struct shard *s, const Drmq__Proto__ProduceKey *q) {
         const struct state *metadata = broker_metadata_state(r->broker);
         const struct topic *t = state_topic_partition(metadata, q->topic_id)->topic;
 
@@ -45,10 +42,7 @@ bool replace_admit(struct request *r,
         if (!q->is_id || !q->until_finished || q->n_token != q->n_max_wait_ms ||
             (q->other_senders[0] && !streq(q->other_senders, SENDERS_OF_ROWS)))
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request to replace jobs is malformed");
-        else if (metadata->cluster.feature_level < FEATURE_LEVEL_REPLACE) {
-                if (!request_await_metadata(r, handler))
-                        request_fail(r, DRMQ_ERROR_NOT_PERMITTED, REPLACE_LEVEL_ERROR);
-        } else if (queue_name_is_fifo(t->name))
+        else if (queue_name_is_fifo(t->name))
                 request_fail(r,
                              DRMQ_ERROR_INVALID_ARGUMENT,
                              "The jobs of the FIFO queue %s cannot be replaced",

@@ -9,11 +9,8 @@
 
 #include "drmqd/core/service/produce-keys.h"
 
-/* Returns false if the request has failed, or was deferred to @handler. */
-bool replace_admit(struct request *r,
-                   const struct shard *s,
-                   const Drmq__Proto__ProduceKey *q,
-                   void (*handler)(struct request *r));
+/* Returns false if the request has failed. */
+bool replace_admit(struct request *r, const struct shard *s, const Drmq__Proto__ProduceKey *q);
 /* Sets x->replaces_other_task, and logs a warning if it is true. Call it for the request's jobs in order. */
 void replace_check_task(struct produce_keys *ks,
                         struct produce_key *x,

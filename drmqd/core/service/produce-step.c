@@ -22,10 +22,6 @@ void handle_step_forward(struct request *r) {
                 request_fail(r, DRMQ_ERROR_STOPPING, "The node is starting or stopping");
                 return;
         }
-        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_LEADER_STEPS) {
-                request_fail(r, DRMQ_ERROR_BUSY, "The node does not know the feature level yet");
-                return;
-        }
         if (!request_unpack(r, &drmq__proto__produce_request__descriptor, (void **) &q))
                 return;
         o = q->once ? q->once->step : NULL;
@@ -52,13 +48,12 @@ static struct step_piece piece_of(const Drmq__Proto__ProduceKey *q, uint64_t par
 
 static bool admit_client(struct request *r, const Drmq__Proto__ProduceKey *q) {
         if (q->is_id || q->key.len < strlen(STEP_KEY_PREFIX) ||
-            memcmp(q->key.data, STEP_KEY_PREFIX, strlen(STEP_KEY_PREFIX)) != 0 ||
-            broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_LEADER_STEPS)
+            memcmp(q->key.data, STEP_KEY_PREFIX, strlen(STEP_KEY_PREFIX)) != 0)
                 return true;
         request_fail(r,
                      DRMQ_ERROR_NOT_PERMITTED,
                      "Keys that begin with " STEP_KEY_PREFIX
-                     " are reserved, because the cluster now runs chains and batches itself");
+                     " are reserved, because the cluster uses them for chains and batches");
         return false;
 }
 

@@ -10,7 +10,7 @@
 #include "drmqd/core/conn/request.h"
 
 /* Call it for any request with a key. Returns false if the request has ended: it repeats a piece of a step, comes from
- * an earlier leader, would overtake another step, exceeds a limit, or comes from a gateway that still runs steps. */
+ * an earlier leader, would overtake another step, exceeds a limit, or comes from a client and has the key of a step. */
 bool step_forward_admit(struct request *r, struct shard *s, const Drmq__Proto__ProduceKey *q);
 /* Like reserve_user(), but the jobs of a step use the share of its author. @q may be NULL. */
 uint64_t produce_reserve_user(const struct request *r, const Drmq__Proto__ProduceKey *q);

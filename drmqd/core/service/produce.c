@@ -391,7 +391,6 @@ static enum drmq_error judge_batch(const struct request *request, unsigned i, st
 static enum drmq_error check_settings(struct produce *p, unsigned i, struct judged *j) {
         struct request *r = p->request;
         const struct produce_slice *row = (const struct produce_slice *) r->frame.table.data + i;
-        const struct broker *b = r->broker;
         const enum drmq_error error =
                 j->is_mirrored ? DRMQ_ERROR_MIRRORED
                 : topic_size_rejects(r, j->shard, j->partition_id)
@@ -419,7 +418,7 @@ static enum drmq_error check_settings(struct produce *p, unsigned i, struct judg
         if (error == DRMQ_ERROR_NONE && le64_get(row->expires_at_ms) != 0 &&
             !p->parts[j->part].has_expiry) {
                 p->parts[j->part].has_expiry = true;
-                policy_prepare_expiry(b, j->shard);
+                policy_prepare_expiry(j->shard);
         }
         if (error == DRMQ_ERROR_NONE && !j->continues_run &&
             policy_reset_offsets(r->broker, j->shard, j->partition_id) < 0)
@@ -462,10 +461,7 @@ static enum drmq_error judge_sequence(const struct produce *p,
         if (j->continues_run && j[-1].error == DRMQ_ERROR_NONE &&
             j[-1].view.producer_id != j->view.producer_id)
                 return DRMQ_ERROR_MALFORMED;
-        /* I4. The client may also have learned of the feature level before this node. */
-        if (j->continues_run &&
-            (j[-1].error != DRMQ_ERROR_NONE ||
-             broker_metadata_state(p->request->broker)->cluster.feature_level < FEATURE_LEVEL_RUNS))
+        if (j->continues_run && j[-1].error != DRMQ_ERROR_NONE) /* I4 */
                 return DRMQ_ERROR_BUSY;
 
         j->base_offset = head_next_offset(&s->head, j->partition_id);
@@ -620,7 +616,7 @@ static int produce_add_settles(const struct produce *p,
         byte_writer_init(&w, 0);
         run_reports_log(p->request->broker, s, &w, p->settles, p->n_settles, q->runs, q->n_runs);
         for (size_t i = 0; i < p->n_settles; i++)
-                settle_row_write(p->request->broker, s, &w, p->settles + i);
+                settle_row_write(s, &w, p->settles + i);
         if (job_link_redriven(p->request, s, proposal, &w, p->message, k) < 0) {
                 byte_writer_done(&w);
                 return -ENOMEM;
@@ -924,7 +920,7 @@ static bool produce_exceeds_reserve(const struct produce *p,
 
                 if (due_ms == 0 || !j->shard ||
                     p->parts[p->part_of[i]].refusal != DRMQ_ERROR_NONE ||
-                    due_ms <= coordinator_now_ms(r->broker, j->shard) ||
+                    due_ms <= coordinator_now_ms(j->shard) ||
                     batch_view_init(j->batch, j->batch_bytes, &v) != 0 || v.n_records <= 0 ||
                     find_in_head(j, &v) == PRODUCER_DUPLICATE)
                         continue;

@@ -56,19 +56,12 @@ bool group_route(struct request *r,
                  size_t n,
                  void (*handler)(struct request *r),
                  struct shard **ret);
-/* Whether what is said of them may be logged: all nodes can read it. The request is answered otherwise. */
-bool groups_are_known(struct request *r);
 /* Of DRMQ_ERROR_OTHER_MODE, to who is to share. */
 #define GROUP_READS_ALONE                                                                          \
         "A standalone consumer has committed offsets for this topic under this name, so a "        \
         "consumer group cannot use it"
 /* Whether it asks to join over another connection than it is at. */
 bool member_moves(const struct member *m);
-/* Whether the cluster has FEATURE_LEVEL_SHARE_GROUPS. If not, the request is answered, or deferred to
- * @handler. @what: a plural, for the error message. */
-bool share_groups_are_known(struct request *r,
-                            const char *what,
-                            void (*handler)(struct request *r));
 /* Whether GROUP_START may create the group on these partitions. If not, the request is answered or deferred. */
 bool group_may_start(struct request *r,
                      const struct shard *s,
@@ -81,13 +74,7 @@ bool join_admits_receive(struct request *r,
                          struct shard **ret);
 /* Of an untrusted table. */
 bool settle_row_is_valid(const struct settle_row *row);
-void settle_row_write(const struct broker *b,
-                      const struct shard *s,
-                      struct byte_writer *w,
-                      const struct settle_row *row);
-/* group-receive.c */
-/* Whether the cluster has FEATURE_LEVEL_RECEIVE. If not, the request is answered, or deferred to @handler. */
-bool receives_are_known(struct request *r, void (*handler)(struct request *r));
+void settle_row_write(const struct shard *s, struct byte_writer *w, const struct settle_row *row);
 
 /* job-list.c, job-change.c, job-call.c */
 /* Logs what the history needs before the operations of @rows: to @w, or without that to the coordinator. */

@@ -40,7 +40,7 @@ void ties_note(struct broker *b,
         const uint64_t first =
                 le64_get(acknowledged ? acknowledged->partition_id : rows->partition_id);
 
-        if (metadata->cluster.feature_level < FEATURE_LEVEL_SPLITS || io_now(b->io) < b->tie_usec)
+        if (io_now(b->io) < b->tie_usec)
                 return;
         for (size_t i = 0; i < n; i++) {
                 _cleanup_(byte_writer_done) struct byte_writer w = {};

@@ -42,7 +42,7 @@ static const char *apply_setting(struct topic_draft *d, const Drmq__Proto__Topic
         return NULL;
 }
 
-const char *policy_change(const struct broker *b,
+const char *policy_change(_unused_ const struct broker *b,
                           struct topic_draft *d,
                           Drmq__Proto__TopicSetting *const *settings,
                           size_t n) {
@@ -78,14 +78,6 @@ const char *policy_change(const struct broker *b,
                         values[tag] = 0;
         if (values[POLICY_MIN_LAG_MS] > (values[POLICY_MAX_LAG_MS] ?: UINT64_MAX))
                 return "the minimum compaction lag exceeds the maximum";
-
-        if (!has_topic_configs(b) && (d->configs[0] || policy_is_extended(&d->policy) ||
-                                      (is_compacted && values[POLICY_RETENTION_BYTES] > 0)))
-                return "the cluster is not at feature level 8 (see drmqctl nodes)";
-        SETTING_FOREACH(def, topic_setting_defs)
-                if (values[def->key] > 0 && has_topic_configs(b) &&
-                    def->feature_level > broker_metadata_state(b)->cluster.feature_level)
-                        return "a setting needs a higher feature level than the cluster has (see drmqctl nodes)";
         return NULL;
 }
 
@@ -100,20 +92,6 @@ void policy_warn(const struct broker *b, const char *topic, const struct topic_d
                       "Topic %s: %s",
                       topic,
                       warning);
-}
-
-bool policy_change_is_stale(const struct broker *b,
-                            const struct topic *t,
-                            const Drmq__Proto__TopicAlterRequest *q) {
-        struct topic_draft d;
-
-        if (!t || q->version != 0)
-                return t && q->version != topic_version(t);
-        /* A node before version 0.7.0 sends no version, but the worst results show that it had read too early. */
-        topic_draft_init(&d, t);
-        return q->mirror_epoch == 0 && topic_disputed_settings(t) == 0 &&
-               !policy_change(b, &d, q->setting, q->n_setting) &&
-               topic_draft_disputed_settings(&d, t) != 0;
 }
 
 const char *policy_check_repair(const struct topic *t, const Drmq__Proto__TopicAlterRequest *q) {
@@ -133,20 +111,6 @@ const char *policy_check_repair(const struct topic *t, const Drmq__Proto__TopicA
                                settings_concern_deletion(topic_disputed_settings(t) & ~given)
                        ? "its Kafka configs disagree with its settings, so give all the options that drmqctl status names"
                        : NULL;
-}
-
-static bool has_level(const struct broker *b) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_POLICIES;
-}
-
-bool policies_are_known(struct request *r) {
-        if (has_level(r->broker))
-                return true;
-        request_fail(r,
-                     DRMQ_ERROR_NOT_PERMITTED,
-                     "Topic settings and purging are not available until every node of the cluster "
-                     "runs this version (see drmqctl nodes)");
-        return false;
 }
 
 bool policy_await_bucket(struct request *r,
@@ -209,19 +173,16 @@ enum drmq_error policy_check_batch(struct request *r,
         return record_rules_check(&rules, v, shard_now_ms(s), i, &r->bad_records);
 }
 
-void policy_prepare_expiry(const struct broker *b, struct shard *s) {
+void policy_prepare_expiry(struct shard *s) {
         _cleanup_(proposal_freep) struct proposal *p = NULL;
         _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
-        const bool must_keep =
-                !s->state->policies.keeps_expiry &&
-                broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_KEPT_EXPIRY;
 
-        if ((s->state->policies.is_enabled && !must_keep) || !has_level(b))
+        if (s->state->policies.is_enabled && s->state->policies.keeps_expiry)
                 return;
 
         /* If an allocation fails, the batch is deleted later, by the horizon of another one. */
         policy_write_enable(&w);
-        if (must_keep)
+        if (!s->state->policies.keeps_expiry)
                 policy_write_keep_expiry(&w);
         p = proposal_new(ENTRY_ADMIN, 0);
         if (p && proposal_take_body(p, &w) >= 0)
@@ -378,9 +339,6 @@ void handle_purge(struct request *r) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The purge request is malformed");
                 return;
         }
-        if (!has_level(r->broker) && request_await_metadata(r, handle_purge))
-                return;
-        if (policies_are_known(r) &&
-            group_route(r, q->partition_id, q->n_partition_id, handle_purge, &s))
+        if (group_route(r, q->partition_id, q->n_partition_id, handle_purge, &s))
                 purge_begin(r, s, q);
 }

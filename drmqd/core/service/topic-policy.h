@@ -16,14 +16,8 @@ const char *policy_change(const struct broker *b,
                           size_t n);
 /* Logs a limit of the topic that will not work as its author expects. */
 void policy_warn(const struct broker *b, const char *topic, const struct topic_draft *d);
-/* Whether the request was computed from an earlier state of @t, which may be NULL. */
-bool policy_change_is_stale(const struct broker *b,
-                            const struct topic *t,
-                            const Drmq__Proto__TopicAlterRequest *q);
 /* Returns why the request may not change a topic whose configs disagree with its settings, or NULL. */
 const char *policy_check_repair(const struct topic *t, const Drmq__Proto__TopicAlterRequest *q);
-/* Fails the request and returns false if the cluster is below FEATURE_LEVEL_POLICIES. */
-bool policies_are_known(struct request *r);
 /* Like request_await_bucket(), but only if the settings are valid and make @t, or a new topic, tiered. */
 bool policy_await_bucket(struct request *r,
                          const struct topic *t,
@@ -39,7 +33,7 @@ enum drmq_error policy_check_batch(struct request *r,
                                    const struct batch_view *v,
                                    uint64_t acked_id);
 /* Call it before proposing a batch with a time to live, so that the shard records when it expires. */
-void policy_prepare_expiry(const struct broker *b, struct shard *s);
+void policy_prepare_expiry(struct shard *s);
 
 /* Whether @offset is past the end of a partition whose topic deletes acknowledged messages. To commit it
  * would delete messages unread. */

@@ -16,6 +16,7 @@
 
 #include "base/alloc.h"
 #include "base/companions.h"
+#include "base/feature-level.h"
 #include "base/messages.h"
 #include "base/text/job-step.h"
 #include "base/text/parse.h"
@@ -79,7 +80,7 @@ struct change {
         /* On-demand shards. The first two describe the current attempt. */
         uint64_t class_partitions
                 [CLASSES_MAX]; /* in all, with the new ones; 0: the class gets none */
-        bool lacks_metadata;   /* a label or feature level may be about to arrive */
+        bool lacks_metadata;   /* a label may be about to arrive */
         struct io_timer timer;
         usec_t deadline_usec, retry_usec;
         uint64_t n_cluster_changes;
@@ -258,8 +259,6 @@ static const char *topic_error_text(const char *name, enum drmq_error code) {
 /* The class of a new topic that asked for these values, where 0 and false mean the default. */
 static struct shard_class
 class_asked(const struct broker *b, uint32_t n_replicas, bool is_rack_aware) {
-        if (broker_metadata_state(b)->cluster.feature_level < FEATURE_LEVEL_PLACEMENT)
-                return (struct shard_class){};
         if (n_replicas == 0)
                 n_replicas = b->default_replicas;
         if (n_replicas == 0 && is_rack_aware)
@@ -440,7 +439,8 @@ static void metadata_answer(struct request *r, const Drmq__Proto__MetadataReques
         answer.node_id = id->node_id;
         answer.topic = m.topic_pointers;
         answer.n_topic = m.n_topics;
-        answer.feature_level = (uint32_t) state->cluster.feature_level;
+        /* Clients reject a lower level, but a node that cannot write must serve its older data. */
+        answer.feature_level = MAX((uint32_t) state->cluster.feature_level, FEATURE_LEVEL_FLOOR);
         answer.batch_bytes_max = (uint32_t) r->broker->batch_bytes_max;
         answer.tls_ca = (char *) conn_tls_ca(r->conn);
         metadata_fill_cluster(&m, b, &answer);
@@ -489,18 +489,15 @@ static bool has_unlabeled_node_down(const struct broker *b) {
         return false;
 }
 
-/* Whether a new topic can have class @k. Just after a start or an upgrade, shard 0 may not have all
+/* Whether a new topic can have class @k. Just after a start, shard 0 may not have all
  * the facts yet, so this also notes if the change should wait. */
 static bool change_allows_class(struct change *c, struct shard_class k) {
         const struct broker *b = c->broker;
         char problem[CLASS_PROBLEM_MAX];
         bool is_possible;
 
-        if (shard_class_is_default(k)) {
-                if (b->default_replicas > 0 && decide_level_is_coming(b, FEATURE_LEVEL_PLACEMENT))
-                        c->lacks_metadata = true;
+        if (shard_class_is_default(k))
                 return true;
-        }
         is_possible = class_is_possible(&broker_metadata_state(b)->cluster, k, problem);
         if (!decide_labels_are_current(b) ||
             (!is_possible && k.is_rack_aware && has_unlabeled_node_down(b)))
@@ -601,8 +598,7 @@ static void write_create(struct change *c,
 
         write_partitions(c, w, name, with, k, /* first= */ 0, n_partitions, *next_id);
         /* The name of a companion ties it to some partition on each shard of its source. Work needs the same one. */
-        if (with && (!kind || kind->holds_work) &&
-            broker_metadata_state(c->broker)->cluster.feature_level >= FEATURE_LEVEL_SPLITS)
+        if (with && (!kind || kind->holds_work))
                 split_write_tie(w, name, with->partitions[0]->id);
         *next_id += n_partitions;
 }
@@ -703,7 +699,6 @@ static uint32_t change_reach(struct change *c,
 /* The settings were validated when the request arrived. They are in the entry that creates the topic. */
 static void
 write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto__NewTopic *t) {
-        const uint64_t level = broker_metadata_state(c->broker)->cluster.feature_level;
         const struct companion *kind =
                 t->with[0] && t->n_setting == 0
                         ? companion_of(t->name, /* ret_origin= */ NULL, /* group= */ NULL)
@@ -711,9 +706,9 @@ write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto_
         struct topic_draft d;
 
         topic_draft_init(&d, /* t= */ NULL);
-        if (kind && level >= FEATURE_LEVEL_RESULTS)
+        if (kind)
                 d.policy.values[POLICY_RETENTION_MS] = kind->retention_ms;
-        if (kind && kind->holds_work && level >= FEATURE_LEVEL_STEPS)
+        if (kind && kind->holds_work)
                 d.policy.values[POLICY_CLEANUP] = CLEANUP_ACKED;
         if (policy_change(c->broker, &d, t->setting, t->n_setting))
                 return;
@@ -813,7 +808,6 @@ static void change_alter(struct change *c, struct byte_writer *w) {
                                                            owner_of(&c->author, c->author_groups));
         if (!c->invalid_settings)
                 c->invalid_settings = declared_set_roles(
-                        c->broker,
                         t,
                         q,
                         c->request->conn &&
@@ -912,8 +906,7 @@ static void delete_companions(struct change *c,
                         continue;
                 /* The steps of a mirror are its source's to run. */
                 if (t && k->on_delete == COMPANION_ORPHANED && !topic_is_mirrored(t) &&
-                    strlen(origin) <= STEP_ORIGIN_MAX &&
-                    state->cluster.feature_level >= FEATURE_LEVEL_ORPHANS)
+                    strlen(origin) <= STEP_ORIGIN_MAX)
                         write_orphan(state, w, t, origin);
                 else if (t) {
                         (void) note_dropped(c, t); /* topics_reconcile() drops any that are left */
@@ -942,7 +935,7 @@ static void change_delete(struct change *c, struct byte_writer *w) {
                 }
                 write_op(c, w, ADMIN_TOPIC_DELETE, q->name[i]);
         }
-        if (c->n_dropped == 0 || state->cluster.feature_level < FEATURE_LEVEL_RESULTS)
+        if (c->n_dropped == 0)
                 return;
         qsort(c->dropped, c->n_dropped, sizeof(*c->dropped), dropped_compare);
         for (size_t i = 0, n_named = c->n_dropped; i < q->n_name; i++)
@@ -1175,8 +1168,7 @@ static int drop_partitions(struct broker *b, struct shard *s, uint64_t *ids, siz
 
         byte_writer_init(&w, ENTRY_BYTES_MAX / 2);
         /* This starts the cleaner, which removes their bytes. */
-        if (!s->state->policies.is_enabled &&
-            broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_POLICIES)
+        if (!s->state->policies.is_enabled)
                 policy_write_enable(&w);
         for (size_t i = 0; i < n_now; i++) {
                 byte_writer_u8(&w, ADMIN_PARTITION_DROP);
@@ -1525,8 +1517,11 @@ static bool change_is_stale(const struct change *c) {
         const Drmq__Proto__TopicAlterRequest *alter = c->message;
         const Drmq__Proto__TopicDeleteRequest *q = c->message;
 
-        if (c->request->type == FRAME_TOPIC_ALTER)
-                return policy_change_is_stale(c->broker, state_topic(state, alter->name), alter);
+        if (c->request->type == FRAME_TOPIC_ALTER) {
+                const struct topic *t = state_topic(state, alter->name);
+
+                return t && alter->version != 0 && alter->version != topic_version(t);
+        }
         for (size_t i = 0;
              c->request->type == FRAME_TOPIC_DELETE && i < MIN(q->n_name, q->n_version);
              i++) {
@@ -1713,7 +1708,7 @@ static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t
                                             t->n_setting,
                                             owner_of(&r->conn->principal, r->conn->groups));
         if (!problem)
-                return t->n_setting == 0 || policies_are_known(r);
+                return true;
         request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "The settings are not valid: %s", problem);
         return false;
 }
@@ -1738,14 +1733,6 @@ static bool placement_is_valid(struct request *r, const Drmq__Proto__NewTopic *t
                 request_fail(r,
                              DRMQ_ERROR_INVALID_ARGUMENT,
                              "A topic that is created with another one has that topic's replicas");
-        else if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_PLACEMENT)
-                request_fail(
-                        r,
-                        decide_level_is_coming(r->broker, FEATURE_LEVEL_PLACEMENT)
-                                ? DRMQ_ERROR_BUSY
-                                : DRMQ_ERROR_NOT_PERMITTED,
-                        "Replicas per topic are not available until every node supports feature level %u (see drmqctl nodes)",
-                        FEATURE_LEVEL_PLACEMENT);
         else
                 return true;
         return false;
@@ -1765,8 +1752,7 @@ void handle_topic_create(struct request *r) {
         n = q->n_topic;
         for (size_t i = 0; i < n; i++)
                 if (!settings_are_valid(r, q->topic[i]) || !placement_is_valid(r, q->topic[i]) ||
-                    (q->topic[i]->mirror &&
-                     (!mirrors_are_known(r) || !mirror_source_is_valid(r, q->topic[i]->mirror))))
+                    (q->topic[i]->mirror && !mirror_source_is_valid(r, q->topic[i]->mirror)))
                         return;
         for (size_t i = 0; i < n; i++)
                 if (!state_topic(broker_metadata_state(r->broker), q->topic[i]->name) &&
@@ -1793,8 +1779,6 @@ void handle_topic_alter(struct request *r) {
         if (request_await_lead(r, handle_topic_alter))
                 return;
         if (!request_unpack(r, &drmq__proto__topic_alter_request__descriptor, (void **) &q))
-                return;
-        if (q->n_setting > 0 && !policies_are_known(r))
                 return;
         t = state_topic(broker_metadata_state(r->broker), q->name);
         if (t && policy_await_bucket(r, t, q->setting, q->n_setting, handle_topic_alter))

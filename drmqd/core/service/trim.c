@@ -355,7 +355,7 @@ static bool keeps_watched_letters(const struct state *metadata,
 }
 
 /* Whether logging the range would delete something. */
-static bool range_is_useful(const struct partition *p, enum policy_op op, struct offset_range r) {
+static bool range_is_useful(const struct partition *p, struct offset_range r) {
         const struct offset_range *dead;
 
         if (r.first <= p->first_offset)
@@ -363,14 +363,13 @@ static bool range_is_useful(const struct partition *p, enum policy_op op, struct
         dead = partition_dead_from(p, r.first - 1);
         if (dead && dead->first <= r.end)
                 return r.first < dead->first || r.end > dead->end;
-        return r.end - r.first >= dead_length_min(op, p->policy.n_dead);
+        return r.end - r.first >= dead_length_min(POLICY_OP_FINISHED, p->policy.n_dead);
 }
 
 /* Looks at the start of the partition, and then continues from *@offset, which it advances. It is 0 if
  * the end was reached. Returns the number of ranges. */
 static size_t find_acked(const struct state *state,
                          const struct partition *p,
-                         enum policy_op op,
                          const struct trim_task *task,
                          uint64_t *offset,
                          struct offset_range ret[static RANGES_PER_TASK_MAX]) {
@@ -386,7 +385,7 @@ static size_t find_acked(const struct state *state,
                 }
                 ret[n].end = MIN(ret[n].end, task->end_offset);
                 at = MAX(ret[n].end, *offset);
-                n += range_is_useful(p, op, ret[n]);
+                n += range_is_useful(p, ret[n]);
         }
         *offset = at;
         return n;
@@ -396,10 +395,6 @@ static enum phase phase_acked(struct trim *t,
                               struct trim_task *task,
                               const struct partition *p,
                               struct byte_writer *w) {
-        const enum policy_op op =
-                broker_metadata_state(t->broker)->cluster.feature_level >= FEATURE_LEVEL_FINISHED
-                        ? POLICY_OP_FINISHED
-                        : POLICY_OP_ACKED;
         struct offset_range ranges[RANGES_PER_TASK_MAX];
         uint64_t offset = task->notes->scan_offset;
         size_t n;
@@ -424,7 +419,7 @@ static enum phase phase_acked(struct trim *t,
                 return PHASE_DONE;
         }
 
-        n = find_acked(t->shard->state, p, op, task, &offset, ranges);
+        n = find_acked(t->shard->state, p, task, &offset, ranges);
         if (n > 0) {
                 const int r = BUG(FORGET_READER) ? 1 : readers_are_all_on(t->readers, p);
 
@@ -434,7 +429,7 @@ static enum phase phase_acked(struct trim *t,
                         retry_later(task);
                         return PHASE_DONE;
                 }
-                policy_write_acked(w, op, p->id, ranges, n);
+                policy_write_acked(w, POLICY_OP_FINISHED, p->id, ranges, n);
                 task->notes->n_retries = 0;
         }
 

@@ -674,14 +674,8 @@ static bool is_valid(struct request *r, const Drmq__Proto__TransactionRequest *q
                              "The transaction timeout must be between 1 ms and %s "
                              "(transactions.max_timeout)",
                              format_duration(limit, timeout_usec_max));
-        else if (broker_metadata_state(r->broker)->cluster.feature_level >=
-                 FEATURE_LEVEL_TRANSACTIONS)
+        else
                 return true;
-        else if (!request_await_metadata(r, serve))
-                request_fail(r,
-                             DRMQ_ERROR_NOT_PERMITTED,
-                             "Transactions are not available until every node of the cluster runs "
-                             "this version (see drmqctl nodes)");
         return false;
 }
 

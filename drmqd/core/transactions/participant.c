@@ -262,18 +262,11 @@ bool transaction_sequence_is_spent(const struct shard *s,
 }
 
 bool transaction_may_produce(struct request *r, const Drmq__Proto__ProduceRequest *q) {
-        const struct produce_slice *rows = (const void *) r->frame.table.data;
-        const bool may_delay = broker_metadata_state(r->broker)->cluster.feature_level >=
-                               FEATURE_LEVEL_TRANSACTION_DELAYS;
         const char *what = r->type != FRAME_PRODUCE                  ? "de-duplication ids"
                            : q->settle.len > 0                       ? "acknowledgements of leases"
                            : q->acks == DRMQ__PROTO__ACKS__ACKS_NONE ? "messages with acks=none"
                                                                      : NULL;
 
-        for (size_t i = 0; !what && !may_delay && i < r->frame.table.size / sizeof(*rows); i++)
-                if (le64_get(rows[i].not_before_ms) != 0)
-                        what = "delayed messages until every node of the cluster runs this version "
-                               "(see drmqctl nodes)";
         if (!what)
                 return is_well_formed(r, q->transaction);
         request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "A transaction cannot include %s", what);

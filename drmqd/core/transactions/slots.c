@@ -95,9 +95,6 @@ static void on_assigned(struct waiter *w, int error) {
                 transaction_fail_write(a->request, broker_find_shard(b, SHARD_METADATA), error);
                 return;
         }
-        /* The offline tools of releases without transactions pass over entries that they do not know, and
-         * would show aborted messages. They reject a directory whose checkpoint has the slots. */
-        (void) shard_checkpoint(broker_find_shard(b, SHARD_METADATA));
         /* An earlier assignment may have won. */
         respond(a->request, broker_metadata_state(b)->transactions.homes[a->slot]);
 }

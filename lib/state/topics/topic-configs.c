@@ -203,7 +203,8 @@ void topic_compare_configs(struct topic *t) {
         compare_configs(configs_of(t), &t->policy);
 }
 
-static unsigned disputed_settings(const struct topic_policy *tp, const struct topic *t) {
+unsigned topic_disputed_settings(const struct topic *t) {
+        const struct topic_policy *tp = &t->policy;
         unsigned tags = tp->disagreeing_settings;
 
         /* The cleanup policy of a mirror may be the default of its source, which has no config. */
@@ -216,17 +217,6 @@ static unsigned disputed_settings(const struct topic_policy *tp, const struct to
                 if (tp->policy.values[tag] != 0)
                         tags |= deletion_settings() & 1u << tag;
         return tags;
-}
-
-unsigned topic_disputed_settings(const struct topic *t) {
-        return disputed_settings(&t->policy, t);
-}
-
-unsigned topic_draft_disputed_settings(const struct topic_draft *d, const struct topic *t) {
-        struct topic_policy tp = { .policy = d->policy };
-
-        compare_configs(d->configs, &tp);
-        return disputed_settings(&tp, t);
 }
 
 struct policy topic_enforced_policy(const struct topic *t) {

@@ -48,9 +48,8 @@ void config_text_forget(char text[static CONFIG_ALL_MAX + 1], enum policy_settin
 /* A checksum of all that a change of the topic may be computed from. It is not 0. */
 uint64_t topic_version(const struct topic *t);
 
-/* I2. These two return a bit for each setting that must be given again, or 0 if the configs agree with the settings. */
+/* I2. Returns a bit for each setting that must be given again, or 0 if the configs agree with the settings. */
 unsigned topic_disputed_settings(const struct topic *t);
-unsigned topic_draft_disputed_settings(const struct topic_draft *d, const struct topic *t);
 /* Whether one of these settings is a rule for deleting messages. */
 bool settings_concern_deletion(unsigned tags);
 /* I2: the settings that the topic's partitions follow. */

@@ -122,15 +122,6 @@ JSON
         [ "$(dead value)" = bad ]
 }
 
-@test "ordered: without dead letters, the message stays uncommitted" {
-        own_daemon --set cluster.feature_level=7
-        drmq-send "$topic" bad
-        reject_all --ordered
-        expect 1
-        says 'stays uncommitted .* upgrade drmqd'
-        [ "$(drmq-recv "$topic" -g g --ordered -e)" = bad ]
-}
-
 @test "a redrive skips and keeps what the topic does not accept" {
         # More of them than a redrive prefetches.
         { seq 70 && echo k:a && echo 71 && echo k:b; } | drmq-send "$topic" -K :

@@ -202,18 +202,6 @@ decides() { drmqctl jobs show "$topic" "${2:-0:0}" --json | jq -e ".group == \"$
         decides workers
 }
 
-@test "below feature level 14, a changed declaration only warns" {
-        local DRMQ_BROKERS
-
-        start_drmqd_as held --set cluster.feature_level=13
-        DRMQ_BROKERS=unix:$(drmqd_dir held)/socket
-        export DRMQ_BROKERS
-        create --group old
-        run --separate-stderr drmqctl topics alter "$topic" --group new
-        stop_drmqd held
-        says 'group old still decides'
-}
-
 @test "in a cluster, the group survives a failover, and groups delete removes it from all its topics" {
         cluster_setup
         cluster_start 3 --set groups.join_grace=off

@@ -19,7 +19,7 @@ teardown() {
 }
 
 own_daemon() {
-        start_drmqd_as "$topic" "$@"
+        start_drmqd_as "$topic"
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
 }
 last_error() { "$@" drmqctl groups why g "$topic" 0 --json | jq -r .last_error; }
@@ -65,16 +65,6 @@ END
         dead error >errors
         grep -Ex "worker .*:${workers[0]} disconnected or stopped responding" errors
         grep -Ex "the lease of worker .*:${workers[1]} expired" errors
-}
-
-@test "below feature level 8, a dead letter still has the exit status, and nothing new is logged" {
-        own_daemon --set cluster.feature_level=7
-        drmq-send "$topic" a
-        run_timeout drmq-recv "$topic" -g g -n 2 --tries 2 --backoff 1ms --exec 'echo "try $DRMQ_DELIVERY" >&2; exit 3'
-        wait_until has_letters 1
-        [ "$(dead exit_status) $(dead stderr)" = "3 try 2" ]
-        run_timeout drmqctl log dump "$(drmqd_dir "$topic")/data" --shard 1
-        [[ $output == *"delivery 2"* && $output != *"error texts"* ]]
 }
 
 @test "an error text survives a crash and a backup, and goes with its message" {

@@ -22,7 +22,7 @@ teardown() {
 }
 
 own_daemon() {
-        start_drmqd_as "$topic" "$@"
+        start_drmqd_as "$topic"
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
 }
 
@@ -347,7 +347,7 @@ kill_all() { # N
         timeout 60 drmq-recv "$topic" -g g -e | sort -n | cmp - <(seq 300)
 }
 
-@test "groups that read by offset, missing groups and old clusters get a clear error" {
+@test "groups that read by offset and missing groups get a clear error" {
         drmq-send "$topic" a
         drmq-recv "$topic" -g g --ordered -e --exec 'exit 100'
         for command in "dlq retry g $topic" "jobs run g $topic 0" "jobs list g $topic --state ready"; do
@@ -370,12 +370,6 @@ kill_all() { # N
                 run_timeout drmqctl jobs cancel "$topic" "$job"
                 expect 2
         done
-
-        own_daemon --set cluster.feature_level=7
-        drmq-send "$topic" a
-        run_timeout drmqctl jobs cancel "$topic" 0
-        expect 1
-        says 'until every node runs'
 }
 
 @test "a retry needs the right to write, and a cancellation hides other groups" {

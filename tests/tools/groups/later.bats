@@ -35,9 +35,6 @@ grow() { # TOPIC
         drmq-send "$1" --partition 2 "$1-2"
 }
 
-marks() { drmqctl log dump "$(drmqd_dir "$node")/data" --shard 0 | grep -c 'drmq\.paused\.'; }
-has_marks() { [ "$(marks)" -ge "$1" ]; }
-
 @test "a pause of one topic covers its new partitions, and no other topic" {
         drmqctl groups pause workers mail
         grow mail
@@ -86,21 +83,6 @@ has_marks() { [ "$(marks)" -ge "$1" ]; }
         drmqctl groups delete workers --yes
         drmqctl topics alter mail --partitions 2 2>/dev/null
         [ "$(running mail news)" = 'mail:0 mail:1 news:0' ]
-}
-
-@test "a pause from before feature level 12 covers later partitions" {
-        stop_drmqd "$node"
-        rm -r "$(drmqd_dir "$node")/data"
-        start_drmqd_as "$node" --set cluster.feature_level=11
-        drmqctl topics create mail --partitions 1
-        drmq-recv mail -g workers -e
-        drmqctl groups pause workers
-        [ "$(marks)" = 0 ]
-        stop_drmqd "$node"
-        start_drmqd_as "$node"
-        wait_until has_marks 1
-        grow mail
-        [ "$(running mail)" = none ]
 }
 
 @test "the right to manage the group is enough for such a pause, and is needed" {

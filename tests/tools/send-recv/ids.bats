@@ -72,7 +72,7 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         [ "$(drmq-recv "$topic" -e | xargs)" = "a b c d" ]
 }
 
-@test "input for release 0.3.0, which ignored id and priority, is sent whole" {
+@test "input with an unknown field or a bad priority is sent whole" {
         local atomic
 
         printf '{"value":"v","id":7,"priority":%s}\n' 1 3 0 10 -1 2.5 '"high"' '"\ud83d"' '{}' '1,"priority":2' >input
@@ -105,27 +105,13 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         [ "$(drmq-recv "$topic" -e | xargs)" = "1 2 3 4 5" ]
 }
 
-@test "ids from feature level 8 are found in a batch after the upgrade" {
-        own_daemon --set cluster.feature_level=8
-        jobs_with_ids 1 10 | drmq-send "$topic" --json
-        stop_drmqd "$topic"
-        own_daemon
-        jobs_with_ids 11 20 | drmq-send "$topic" --json
-        jobs_with_ids 1 30 | drmq-send "$topic" --json
-        drmq-recv "$topic" -e | cmp - <(seq 30)
-}
-
-@test "at feature level 8, several ids are in flight, and each key stays in order" {
-        own_daemon --set cluster.feature_level=8
-        jobs_with_ids 1 50 | sed '0~5p' >input
-        drmq-send "$topic" --json --offsets <input >offsets
-        drmq-recv "$topic" -e -f '%v %t\t%p\t%o\n' | sort -n | cut -d ' ' -f 2 | sed '0~5p' | cmp - offsets
-
-        # Message 3 is rejected. Message 4 is in flight beside it, but message 10 has the same key.
-        jobs_with_ids 1 10 | jq -c 'if .dedup_id == 3 then .value *= 2000 else . end' >input
-        drmqctl topics create small --max-message-bytes 1K
-        run ! drmq-send small --json <input
-        drmq-recv small -e --json | jq -se 'any(.value == "4") and all(.key != "3")'
+@test "an id that was stored without an owner is found in a batch" {
+        mkdir "$(drmqd_dir "$topic")"
+        tar -C "$(drmqd_dir "$topic")" -xzf "$BATS_TEST_DIRNAME/../../golden/failures/stopped.tar.gz"
+        as_of "$(drmqd_dir "$topic")" own_daemon
+        jobs_with_ids 1 10 | drmq-send mail --json
+        { jobs_with_ids 1 15 && echo '{"dedup_id":"order-1042","value":"receipt"}' && jobs_with_ids 16 20; } | drmq-send mail --json
+        drmq-recv mail -e | sort -n | cmp - <(echo receipt && seq 20)
 }
 
 @test "the ids of the golden fixture are evicted from the larger topic" {
@@ -173,27 +159,6 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         { jobs_with_ids 15 15 && jobs_with_ids 1 1; } | drmq-send "$topic" --json --offsets >offsets
         [ "$(cut -f3 offsets | xargs)" = "14 15" ]
         [ "$(drmqctl log dump "$(drmqd_dir "$topic")/data" --shard 1 | grep -c 'remember .* ids')" = 2 ]
-}
-
-@test "a cluster that would ignore a priority or an id rejects it" {
-        own_daemon --set cluster.feature_level=7
-        run_timeout drmq-send "$topic" --priority 1 v
-        expect 1
-        says 'priorities are not available until'
-        run_timeout drmq-send "$topic" --id a v
-        expect 1
-        says 'ids are not available until'
-        run_timeout drmqctl config set limits.dedup_ids 10
-        says 'feature level 8'
-        prints_nothing drmq-recv "$topic" -e
-
-        # Release 0.3.0 sent such input.
-        for atomic in '' --atomic; do
-                run_timeout drmq-send "$topic" --json $atomic <<<'{"value":"a"} {"value":"b","priority":1} {"value":"c","priority":2}'
-                expect 0
-                says 'ignoring a priority: priorities are not available until'
-        done
-        [ "$(drmq-recv "$topic" -e | xargs)" = "a b c a b c" ]
 }
 
 @test "an id needs the right to write, and belongs to its user" {

@@ -205,23 +205,15 @@ teardown() { end_transaction KILL; }
         wait "$old"
 }
 
-@test "delays in transactions and an exact concurrency begin with feature level 11" {
-        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/pinned/socket
-        start_drmqd_as pinned --set cluster.feature_level=10
+@test "a transaction can delay messages, and a concurrency is exact across shards" {
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/sharded/socket
+        start_drmqd_as sharded
         drmqctl shards add
         drmqctl topics create wide --partitions 2
         printf '{"partition": %d, "value": "v"}\n' 0 1 0 1 >in
-        run drmq-send wide --json --atomic --delay 1ms <in
-        [[ $status -ne 0 && $output == *'delayed messages until every node'* ]]
-        drmq-send wide --json <in
-        run drmq-recv wide -g g --concurrency 1 -n 1
-        [[ $status -eq 0 && $output == *'up to 2 messages can be in progress'* ]]
-        stop_drmqd pinned
-
-        start_drmqd_as pinned
         drmq-send wide --json --atomic --delay 1ms <in
         drmqctl groups alter g --concurrency 1
         drmq-recv wide -g g --no-commit --lease 1h --idle 2s >taken
-        stop_drmqd pinned
+        stop_drmqd sharded
         [ "$(wc -l <taken)" = 1 ]
 }

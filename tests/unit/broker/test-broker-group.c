@@ -6,23 +6,16 @@
 #include "drmqd/core/conn/conn.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/excerpts.h"
 #include "proto/message.h"
+#include "state/groups/settings/group-stored.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 
 static void begin(struct broker_fixture *f, struct broker_client *c, uint64_t seed) {
         broker_fixture_init(f, seed);
-        broker_fixture_start(f);
-        broker_client_connect(c, f);
-}
-
-/* Below this level, a delayed message is leased first and deferred when it is read. */
-static void
-begin_without_delay_index(struct broker_fixture *f, struct broker_client *c, uint64_t seed) {
-        broker_fixture_init(f, seed);
-        f->config.feature_level = FEATURE_LEVEL_DELAYS - 1;
         broker_fixture_start(f);
         broker_client_connect(c, f);
 }
@@ -1331,21 +1324,31 @@ TEST(a_clock_before_1970_neither_expires_messages_nor_floods_the_log) {
         done(&f, &c);
 }
 
-TEST(the_lead_of_the_log_is_not_logged_below_its_feature_level) {
-        struct broker_fixture f;
-        struct broker_client c;
-        uint64_t id;
+static bool has_messages(const struct shard *s, uint64_t id) {
+        const struct partition *p = state_partition(s->state, id);
 
-        broker_fixture_init(&f, 22);
-        f.config.feature_level = FEATURE_LEVEL_TIMER_CLOCK - 1;
-        broker_fixture_start(&f);
-        broker_client_connect(&c, &f);
-        id = broker_client_topic(&c, "t", 1);
-        sim_process_shift_wall(f.process, -3600000);
-        (void) broker_client_produce(&c, id, 1, 10);
-        broker_fixture_run(&f, USEC_PER_SEC);
-        ASSERT_EQ(broker_find_shard(f.broker, 1)->state->groups.lead_ms, 0);
-        done(&f, &c);
+        return p && p->next_offset > 0;
+}
+
+/* Stores two delayed messages without enabling the delay index. They are leased first and deferred when they are read. */
+static void store_unindexed(struct broker_fixture *f, uint64_t id, int64_t not_before_ms) {
+        struct shard *s = broker_find_shard(f->broker, 1);
+        struct proposal *p = proposal_new(ENTRY_PRODUCE, 1);
+        const int64_t time_ms = shard_append_time_ms(s);
+        struct batch_view v;
+
+        p->hold = broker_batch(-1, -1, -1, 2, 8);
+        p->slices[0] = (struct entry_slice){ .partition_id = id,
+                                             .not_before_ms = not_before_ms,
+                                             .batch = p->hold.data,
+                                             .batch_bytes = (uint32_t) p->hold.size };
+        ASSERT_OK(batch_view_init(p->hold.data, p->hold.size, &v));
+        ASSERT_OK(head_add(&s->head, shard_next_ticket(s), id, &v, /* base_offset= */ 0, time_ms));
+        (void) shard_propose(s, p, time_ms, NULL, NULL);
+        broker_settle(f->broker);
+        for (unsigned i = 0; i < 100 && !has_messages(s, id); i++)
+                broker_fixture_run(f, USEC_PER_MSEC);
+        ASSERT_TRUE(has_messages(s, id) && !s->state->groups.delays.is_enabled);
 }
 
 /* Who leads next has another clock, and defers what was sent. */
@@ -1356,10 +1359,10 @@ TEST(what_was_sent_keeps_its_number_though_it_is_not_due_any_more) {
         uint64_t id, group;
         struct got got;
 
-        begin_without_delay_index(&f, &c, 22);
+        begin(&f, &c, 22);
         id = broker_client_topic(&c, "t", 1);
         ASSERT_EQ(join(&c, "g", id, 9, 16, &group), DRMQ_ERROR_NONE);
-        produce_at(&c, id, shard_append_time_ms(broker_find_shard(f.broker, 1)) + hour_ms / 2, 0);
+        store_unindexed(&f, id, shard_append_time_ms(broker_find_shard(f.broker, 1)) + hour_ms / 2);
         sim_process_shift_wall(f.process, hour_ms);
         ASSERT_EQ(fetch(&c, id, group, 9, 0).n, 2);
 
@@ -1385,11 +1388,11 @@ TEST(what_is_put_off_and_sent_all_the_same_does_not_keep_its_number) {
         uint64_t id, group, joining;
         struct got got, later;
 
-        begin_without_delay_index(&f, &c, 33);
+        begin(&f, &c, 33);
         broker_client_connect(&a, &f);
         broker_client_connect(&b, &f);
         id = broker_client_topic(&c, "t", 1);
-        produce_at(&c, id, shard_append_time_ms(broker_find_shard(f.broker, 1)) + 200, 0);
+        store_unindexed(&f, id, shard_append_time_ms(broker_find_shard(f.broker, 1)) + 200);
         ASSERT_EQ(join(&a, "g", id, 1, 4, &group), DRMQ_ERROR_NONE);
         slow.log_min = slow.log_max = 300 * USEC_PER_MSEC;
         sim_process_set_speed(f.process, &slow);
@@ -1457,10 +1460,13 @@ TEST(what_expires_or_is_due_while_the_rest_is_read_is_sent_as_it_was_judged) {
                 int64_t soon_ms;
                 struct got got;
 
-                begin_without_delay_index(&f, &c, 13);
+                begin(&f, &c, 13);
                 id = broker_client_topic(&c, "t", 2);
                 soon_ms = shard_append_time_ms(broker_find_shard(f.broker, 1)) + 200;
-                produce_at(&c, id, expires ? 0 : soon_ms, expires ? soon_ms : 0);
+                if (expires)
+                        produce_at(&c, id, 0, soon_ms);
+                else
+                        store_unindexed(&f, id, soon_ms);
                 (void) broker_client_produce(&c, id, 1, 10);
                 (void) broker_client_produce(&c, id + 1, 1, 10);
                 for (unsigned i = 0; i < 2; i++) {
@@ -3294,5 +3300,20 @@ TEST(an_acknowledgement_and_the_next_lease_are_answered_with_one_write) {
         ASSERT_EQ(take(&c, poll).n, 10);
         f.broker->io->ops = plain_ops;
         ASSERT_GT(first_write_bytes, 20000);
+        done(&f, &c);
+}
+
+/* The request pauses only the partition, so the state is that of a release without pause marks. */
+TEST(a_pause_without_a_mark_gets_one) {
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, group;
+
+        begin(&f, &c, 1);
+        id = broker_client_topic(&c, "t", 1);
+        ASSERT_EQ(join(&c, "g", id, 9, 16, &group), DRMQ_ERROR_NONE);
+        change(&c, DRMQ__PROTO__GROUP_CHANGE__GROUP_PAUSE, "g", id);
+        broker_fixture_run(&f, 5 * USEC_PER_SEC);
+        ASSERT_EQ(stored_pause(broker_metadata_state(f.broker), "g", id), MARK_PAUSED);
         done(&f, &c);
 }

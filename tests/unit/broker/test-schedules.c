@@ -315,18 +315,3 @@ TEST(a_checkpoint_is_read_whole_or_not_at_all) {
         }
         tear_down(&f);
 }
-
-TEST(an_older_cluster_rejects_schedules) {
-        struct fixture f = {};
-
-        broker_fixture_init(&f.node, 1);
-        f.node.config.feature_level = FEATURE_LEVEL_SCHEDULES - 1;
-        start(&f);
-        f.partition_id = broker_client_topic(&f.client, "t", 1);
-        run_ms(&f, 2000);
-        ASSERT_EQ(change(&f,
-                         SCHEDULE_OP_ADD,
-                         PROTO(Schedule, schedule, .name = "s", .every_ms = 1000)),
-                  DRMQ_ERROR_NOT_PERMITTED);
-        tear_down(&f);
-}

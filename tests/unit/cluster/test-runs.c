@@ -23,7 +23,7 @@ struct scene {
 };
 
 struct setup {
-        uint64_t seed, feature_level, batch_bytes_max, segment_bytes;
+        uint64_t seed, batch_bytes_max, segment_bytes;
         bool lacks_idempotence;
 };
 
@@ -69,7 +69,6 @@ static void begin(struct setup setup) {
         for (struct sim_server *s = x.f.servers; s < x.f.servers + x.f.n_servers; s++) {
                 s->config.segment_bytes = s->config.reserve_bytes =
                         setup.segment_bytes ?: UINT64_C(1) << 20;
-                s->config.feature_level = setup.feature_level;
                 s->config.batch_bytes_max = setup.batch_bytes_max ?: s->config.batch_bytes_max;
                 sim_server_wipe(s, USEC_PER_MSEC);
         }
@@ -179,22 +178,20 @@ TEST(one_job_of_a_backlog_can_be_read_without_megabytes_of_others) {
 }
 
 /* 16 MiB are 64 batches of the default size. */
-TEST(a_backlog_is_sent_in_large_requests_at_either_level) {
-        for (uint64_t level = FEATURE_LEVEL_RUNS - 1; level <= FEATURE_LEVEL_RUNS; level++) {
-                const struct producer_sums *sums;
-                uint64_t n_requests;
+TEST(a_backlog_is_sent_in_large_requests) {
+        const struct producer_sums *sums;
+        uint64_t n_requests;
 
-                begin((struct setup){ .feature_level = level, .segment_bytes = 16 << 20 });
-                send_messages(2, 8, /* is_mixed= */ false);
-                await_results();
-                send_messages(2048, 8192, /* is_mixed= */ false);
-                check_log();
-                n_requests = histogram_count(&leader(1)->broker->metrics.produce_usec);
-                sums = producer_sums(x.producers[0]);
-                ASSERT_EQ(sums->n_retries + x.n_failed, 0);
-                ASSERT_LT(n_requests, 40);
-                end();
-        }
+        begin((struct setup){ .segment_bytes = 16 << 20 });
+        send_messages(2, 8, /* is_mixed= */ false);
+        await_results();
+        send_messages(2048, 8192, /* is_mixed= */ false);
+        check_log();
+        n_requests = histogram_count(&leader(1)->broker->metrics.produce_usec);
+        sums = producer_sums(x.producers[0]);
+        ASSERT_EQ(sums->n_retries + x.n_failed, 0);
+        ASSERT_LT(n_requests, 40);
+        end();
 }
 
 TEST(a_rejected_batch_fails_alone) {
@@ -263,13 +260,10 @@ static uint64_t survive(enum fault fault, unsigned n_messages, usec_t usec) {
 TEST(every_message_is_stored_once_whatever_happens_to_its_response, .timeout_sec = 300) {
         uint64_t most[_FAULT_MAX] = {};
 
-        for (uint64_t seed = 0; seed < 7; seed++) {
-                begin((struct setup){ .seed = seed,
-                                      .feature_level = seed == 0 ? FEATURE_LEVEL_RUNS - 1 : 0,
-                                      .batch_bytes_max = BATCH_BYTES_LIMIT });
+        for (uint64_t seed = 1; seed < 7; seed++) {
+                begin((struct setup){ .seed = seed, .batch_bytes_max = BATCH_BYTES_LIMIT });
                 for (enum fault fault = 0; fault < _FAULT_MAX; fault++) {
-                        const uint64_t n = survive(
-                                fault, seed == 0 ? 100 : 4500, (usec_t) 400000 >> 2 * (seed % 6));
+                        const uint64_t n = survive(fault, 4500, (usec_t) 400000 >> 2 * (seed % 6));
 
                         most[fault] = MAX(most[fault], n);
                 }
@@ -352,12 +346,5 @@ TEST(a_node_remembers_five_runs_and_never_completes_a_partial_one) {
         expect(14, /* flags= */ 0, "AA");
         expect(6, PRODUCE_IN_RUN, "OO");
         expect(8, PRODUCE_IN_RUN, "DD");
-        end();
-}
-
-TEST(no_run_is_logged_below_its_feature_level) {
-        begin((struct setup){ .feature_level = FEATURE_LEVEL_RUNS - 1 });
-        expect(0, PRODUCE_IN_RUN, "ABO");
-        expect(1, PRODUCE_IN_RUN, "AB");
         end();
 }

@@ -154,19 +154,6 @@ TEST(a_shard_drops_its_oldest_texts_and_a_checkpoint_keeps_their_order) {
         ASSERT_EQ(copy->groups.failures.n_evicted, 1);
 }
 
-TEST(a_leaders_note_is_in_no_checkpoint) {
-        _cleanup_(state_freep) struct state *s = leased(2);
-        const struct failure_report note = reason(0, 0, "note"), logged = reason(1, 1, "logged");
-
-        failures_note(group(s), 0, 1, &note.failure);
-        settle(s, OUTCOME_NACK, 0, 0, 1, NULL, 0);
-        ASSERT_TRUE(has_text(s, 0, "note") && !failures_are_used(s));
-
-        settle(s, OUTCOME_NACK, 1, 1, 1, &logged, 1);
-        failures_note(group(s), 0, 2, &note.failure);
-        ASSERT_TRUE(has_text(s, 0, "") && has_text(s, 1, "logged") && failures_are_used(s));
-}
-
 TEST(reports_must_be_followed_by_a_settle_or_a_leave) {
         _cleanup_(state_freep) struct state *s = leased(1);
         const struct failure_report report = reason(0, 0, "a");

@@ -206,7 +206,7 @@ TEST(idle_queues_lend_their_share_and_the_oldest_ids_go_first) {
         const struct job_key key = key_of(0);
         const uint64_t idle = 100;
 
-        job_write_rules(&w.body, &w.state->groups.ids, FEATURE_LEVEL_JOB_RULES);
+        job_write_rules(&w.body, &w.state->groups.ids);
         apply_body(&w, ENTRY_GROUP);
         for (uint64_t id = idle; id < idle + 30; id++) {
                 job_write_id(&w.body, id, produce(&w, id, 1), &key, NULL, 0);
@@ -400,7 +400,7 @@ TEST(only_the_last_job_of_an_id_starts_and_never_beside_another) {
 
                 w->twin = world_new(10000).state;
                 random_init(&x.random, seed);
-                job_write_rules(&w->body, &w->state->groups.ids, FEATURE_LEVEL_REPLACE);
+                job_write_rules(&w->body, &w->state->groups.ids);
                 group_write_index_delays(&w->body);
                 if (seed % 2)
                         byte_writer_bytes(

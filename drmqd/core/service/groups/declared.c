@@ -41,7 +41,7 @@ int64_t declared_wait_ms(const struct broker *b, const struct shard *s, const st
 
         if (!tp || companion_origin(tp->topic->name))
                 return 0;
-        is_declared = topic_declared_group(metadata, tp->topic, name);
+        is_declared = topic_declared_group(tp->topic, name);
         if (is_declared && !has_reader(s->state, p, name))
                 return POLLING_MS;
         if (is_declared || queue_is_active(tp->topic->policy.configs) ||
@@ -84,8 +84,7 @@ bool declared_sets_role(const Drmq__Proto__TopicSetting *setting) {
         return strncmp(setting->config, DECLARED_GROUP ".", strlen(DECLARED_GROUP ".")) == 0;
 }
 
-const char *declared_set_roles(const struct broker *b,
-                               const struct topic *t,
+const char *declared_set_roles(const struct topic *t,
                                const Drmq__Proto__TopicAlterRequest *q,
                                bool may_write,
                                struct topic_draft *d) {
@@ -105,8 +104,7 @@ const char *declared_set_roles(const struct broker *b,
                 return NULL;
 
         (void) config_text_change(d->configs, DECLARED_REPLACES);
-        if (!old[0] || !name[0] || !may_write || streq(old, RESULT_GROUP_DEFAULT) ||
-            broker_metadata_state(b)->cluster.feature_level < FEATURE_LEVEL_ROLES)
+        if (!old[0] || !name[0] || !may_write || streq(old, RESULT_GROUP_DEFAULT))
                 return NULL;
         (void) snprintf(line, sizeof(line), DECLARED_REPLACES "=%s", old);
         return config_text_change(d->configs, line) < 0 ? "there are too many configs" : NULL;

@@ -27,8 +27,7 @@ const char *declared_by(const Drmq__Proto__TopicSetting *setting);
 /* Whether the setting is one of the lines that give the declared group a role. */
 bool declared_sets_role(const Drmq__Proto__TopicSetting *setting);
 /* I5. Updates those lines in @d, to which @q has been applied. Returns a problem, or NULL. */
-const char *declared_set_roles(const struct broker *b,
-                               const struct topic *t,
+const char *declared_set_roles(const struct topic *t,
                                const Drmq__Proto__TopicAlterRequest *q,
                                bool may_write,
                                struct topic_draft *d);

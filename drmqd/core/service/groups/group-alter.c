@@ -23,22 +23,6 @@ struct alteration {
         char group[TOPIC_NAME_MAX + 1];
 };
 
-static bool has_level(const struct broker *b) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_GROUP_LIMITS;
-}
-
-static bool keeps_pauses(const struct broker *b) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_PAUSE_MARKS;
-}
-
-bool queue_settings_are_known(struct request *r, void (*handler)(struct request *r)) {
-        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_QUEUE_SETTINGS)
-                return true;
-        if (!request_await_metadata(r, handler))
-                request_fail(r, DRMQ_ERROR_NOT_PERMITTED, QUEUE_SETTINGS_LEVEL_ERROR);
-        return false;
-}
-
 /* ---- Joins ---- */
 
 static bool creates_group(const struct shard *s, const char *group, const uint64_t *ids, size_t n) {
@@ -57,7 +41,7 @@ bool join_awaits_settings(struct request *r,
         const struct topic_partition *tp;
         char queue[SCOPE_SIZE] = "";
 
-        if (!has_level(r->broker) || !creates_group(s, group, ids, n))
+        if (!creates_group(s, group, ids, n))
                 return false;
         /* A receive has one topic, and a member can wait for the others. */
         tp = state_topic_partition(broker_metadata_state(r->broker), ids[0]);
@@ -95,7 +79,7 @@ void join_log_settings(
                 queues_log_missing(b, s, ids, n);
         if (stored_has_any(broker_metadata_state(b), group) &&
             (!group_pool_find(&s->state->groups, group) || creates_group(s, group, ids, n)))
-                settings_log(b, s, group, ids, n);
+                settings_log(b, s, group);
         (void) settings_log_queues(b, s, group, ids, n);
 }
 
@@ -166,7 +150,7 @@ static void answer_settings(struct request *r, const char *group) {
         Drmq__Proto__GroupConfig configs[_GROUP_CONFIG_KEY_MAX],
                 *config_pointers[_GROUP_CONFIG_KEY_MAX];
 
-        answer.keeps_pauses = keeps_pauses(r->broker);
+        answer.keeps_pauses = true;
         answer.config = config_pointers;
         for (enum group_config_key key = 0; key < _GROUP_CONFIG_KEY_MAX; key++) {
                 drmq__proto__group_config__init(configs + key);
@@ -231,10 +215,7 @@ static struct shard *lead(struct request *r, uint64_t number) {
                         r, number, error, "Shard %" PRIu64 ": %s", number, drmq_error_text(error));
                 return NULL;
         }
-        return !request_await_metadata(r, handle_group_alter) &&
-                               share_groups_are_known(r, "Group settings", handle_group_alter)
-                       ? s
-                       : NULL;
+        return request_await_metadata(r, handle_group_alter) ? NULL : s;
 }
 
 bool group_changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
@@ -250,12 +231,10 @@ bool group_changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterReq
                         v->key < DRMQ_GROUP_KEYS ? group_setting_defs + v->key : NULL;
                 char text[SETTING_TEXT_MAX];
 
-                if (!d ||
-                    (has_level(r->broker) &&
-                     d->feature_level > broker_metadata_state(r->broker)->cluster.feature_level))
+                if (!d)
                         request_fail(r,
                                      DRMQ_ERROR_INVALID_ARGUMENT,
-                                     "A setting is not known to every node");
+                                     "This version does not know one of the settings");
                 else if (q->is_worker && !(d->flags & SETTING_LIMIT))
                         request_fail(r,
                                      DRMQ_ERROR_INVALID_ARGUMENT,
@@ -428,7 +407,7 @@ static void apply_on_shard(struct request *r, Drmq__Proto__GroupAlterRequest *ow
         if (queue)
                 (void) queues_log_topic(r->broker, s, queue);
         else if (!q->queue[0])
-                settings_log(r->broker, s, q->group, /* ids= */ NULL, 0);
+                settings_log(r->broker, s, q->group);
         call->message = TAKE_PTR(q);
 }
 
@@ -439,9 +418,7 @@ void handle_group_alter(struct request *r) {
         if (!request_unpack(r, &drmq__proto__group_alter_request__descriptor, (void **) &q))
                 return;
         is_change = q->n_setting + q->n_add_topic + q->n_remove_topic + q->n_slots > 0 ||
-                    (pauses_n_changes(q) > 0 && keeps_pauses(r->broker));
-        if (is_change && scope_topic(q->group) && !queue_settings_are_known(r, handle_group_alter))
-                return;
+                    pauses_n_changes(q) > 0;
         if (!q->group[0] && !is_change && !q->queue[0] && q->shard == SHARD_METADATA && r->conn) {
                 if (!request_await_news(r, handle_group_alter))
                         answer_names(r);

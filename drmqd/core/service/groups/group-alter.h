@@ -5,9 +5,8 @@
 
 #include "drmqd/core/conn/request.h"
 
-/* If these return false, the request has failed or is deferred to @handler. */
+/* If it returns false, the request has failed. */
 bool group_changes_are_valid(struct request *r, const Drmq__Proto__GroupAlterRequest *q);
-bool queue_settings_are_known(struct request *r, void (*handler)(struct request *r));
 /* Whether @q, which is valid, comes from a worker and changes nothing. */
 bool worker_repeats_limits(const struct state *s, const Drmq__Proto__GroupAlterRequest *q);
 

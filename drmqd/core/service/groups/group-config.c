@@ -120,7 +120,6 @@ void handle_group_config(struct request *r) {
                 return;
         }
         if (!request_unpack(r, &drmq__proto__group_config_request__descriptor, (void **) &q) ||
-            !share_groups_are_known(r, "Group configs", handle_group_config) ||
             !change_is_valid(r, s->state, q) || is_overridden(r, s->state, q) ||
             is_stale(r, s->state, q))
                 return;

@@ -89,14 +89,6 @@ static struct shard *hold_route(struct request *r, const struct settle_row *rows
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request to hold leases is malformed");
                 return NULL;
         }
-        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_HOLDS) {
-                if (!request_await_metadata(r, handle_group_hold))
-                        request_fail(r,
-                                     DRMQ_ERROR_NOT_PERMITTED,
-                                     "Leases without a member are not available until the cluster "
-                                     "is at feature level 6 (see drmqctl nodes)");
-                return NULL;
-        }
 
         ids = new (uint64_t, n);
         if (!ids) {
@@ -128,8 +120,6 @@ static void log_progress(const struct group_call *call, const struct settle_row 
         const struct request *r = call->request;
         struct byte_reader b;
 
-        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_PROGRESS)
-                return;
         byte_reader_init(&b, r->frame.body.data, r->frame.body.size);
         for (size_t i = 0; i < call->n; i++) {
                 const struct group_settle token = token_of(rows + i);
@@ -148,8 +138,7 @@ void handle_group_hold(struct request *r) {
         struct group_call *call;
         struct shard *s;
 
-        if (!request_unpack(r, &drmq__proto__group_hold_request__descriptor, (void **) &q) ||
-            (q->is_return && !receives_are_known(r, handle_group_hold)))
+        if (!request_unpack(r, &drmq__proto__group_hold_request__descriptor, (void **) &q))
                 return;
         s = hold_route(r, rows, n);
         if (!s)

@@ -40,17 +40,6 @@ static bool is_outdated(const struct broker *b, const Drmq__Proto__GroupReceiveR
         return false;
 }
 
-bool receives_are_known(struct request *r, void (*handler)(struct request *r)) {
-        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_RECEIVE)
-                return true;
-        if (!request_await_metadata(r, handler))
-                request_fail(r,
-                             DRMQ_ERROR_NOT_PERMITTED,
-                             "Receiving with one request is not available until the cluster is at "
-                             "feature level 11 (see drmqctl nodes)");
-        return false;
-}
-
 void handle_group_receive(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupReceiveRequest *q = NULL;
         _cleanup_(mem_freep) uint64_t *ids = NULL;
@@ -67,8 +56,6 @@ void handle_group_receive(struct request *r) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The receive request is malformed");
                 return;
         }
-        if (!receives_are_known(r, handle_group_receive))
-                return;
         if (is_outdated(r->broker, q)) {
                 Drmq__Proto__GroupFetchResponse response = DRMQ__PROTO__GROUP_FETCH_RESPONSE__INIT;
 

@@ -106,35 +106,6 @@ static bool is_orphaned(const struct request *r, uint64_t partition_id) {
         return broker_route(r->broker, partition_id, &s) == DRMQ_ERROR_UNKNOWN_PARTITION;
 }
 
-bool groups_are_known(struct request *r) {
-        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_GROUPS)
-                return true;
-        request_fail(r,
-                     DRMQ_ERROR_NOT_PERMITTED,
-                     "Consumer groups are not available until every node of the cluster runs this "
-                     "version (see drmqctl nodes)");
-        return false;
-}
-
-static bool has_share_level(const struct request *r) {
-        return broker_metadata_state(r->broker)->cluster.feature_level >=
-               FEATURE_LEVEL_SHARE_GROUPS;
-}
-
-bool share_groups_are_known(struct request *r,
-                            const char *what,
-                            void (*handler)(struct request *r)) {
-        if (has_share_level(r))
-                return true;
-        if (!request_await_metadata(r, handler))
-                request_fail(
-                        r,
-                        DRMQ_ERROR_NOT_PERMITTED,
-                        "%s are not available until every node of the cluster runs this version (see drmqctl nodes)",
-                        what);
-        return false;
-}
-
 /* ---- Join ---- */
 
 static const char *join_error_text(enum drmq_error error) {
@@ -376,7 +347,6 @@ bool group_may_start(struct request *r,
                 n_new += !groups_find(&s->state->groups, ids[i], q->group);
         }
         return has_valid_name(r, q->group) &&
-               share_groups_are_known(r, "Groups without a first member", handle_group_change) &&
                ordered_name_is_free(r, q->group, ids, q->n_partition, handle_group_change) &&
                has_dead_letter_names(r, q->group, ids, q->n_partition) &&
                results_admit_group(r, q->group, ids, q->n_partition) &&
@@ -397,9 +367,7 @@ static bool join_is_valid(struct request *r, const Drmq__Proto__GroupJoinRequest
                 request_fail(r, DRMQ_ERROR_TOO_LARGE, "The join request names too many partitions");
                 return false;
         }
-        return groups_are_known(r) &&
-               (!strchr(q->group, '.') ||
-                share_groups_are_known(r, "Group names with a dot", handle_group_join));
+        return true;
 }
 
 /* Members that are there stay until it is answered. Who takes no more: what has not been sent to him goes to
@@ -510,9 +478,7 @@ static void join_log_starts(const struct group_call *call) {
 static void join_log_confirms(const struct group_call *call) {
         const Drmq__Proto__GroupJoinRequest *q = call->message;
 
-        if (q->confirms_from == 0 ||
-            broker_metadata_state(call->request->broker)->cluster.feature_level <
-                    FEATURE_LEVEL_ATTEMPTS)
+        if (q->confirms_from == 0)
                 return;
         for (size_t i = 0; i < call->n; i++)
                 group_write_confirms(coordinator_write(call->coordinator),
@@ -616,7 +582,7 @@ void handle_group_join(struct request *r) {
                                 .name = q->name,
                                 .window = q->window > 0 ? q->partition[i]->window ?: q->window : 0,
                                 .settings = settings,
-                                .is_share = q->is_share && has_share_level(r),
+                                .is_share = q->is_share,
                         });
         join_log_confirms(call);
         for (size_t i = 0; i < call->n; i++) /* join_sort_single() has reordered them */
@@ -741,17 +707,12 @@ static enum group_outcome outcome_of(enum settle_kind kind) {
                                        : (enum group_outcome) kind;
 }
 
-static bool
-counts_for_batches(const struct broker *b, const struct shard *s, const struct settle_row *row) {
+static bool counts_for_batches(const struct shard *s, const struct settle_row *row) {
         return (row->kind == SETTLE_ACK || row->kind == SETTLE_DELETE) &&
-               tallies_have_partition(s->state, le64_get(row->partition_id)) &&
-               broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_BATCH_ACKS;
+               tallies_have_partition(s->state, le64_get(row->partition_id));
 }
 
-void settle_row_write(const struct broker *b,
-                      const struct shard *s,
-                      struct byte_writer *w,
-                      const struct settle_row *row) {
+void settle_row_write(const struct shard *s, struct byte_writer *w, const struct settle_row *row) {
         group_write_settle(w,
                            &(struct group_settle){
                                    .outcome = outcome_of(row->kind),
@@ -761,7 +722,7 @@ void settle_row_write(const struct broker *b,
                                    .last = le64_get(row->last_offset),
                                    .delivery = le32_get(row->delivery),
                                    .delay_ms = le32_get(row->delay_ms),
-                                   .counts_for_batches = counts_for_batches(b, s, row),
+                                   .counts_for_batches = counts_for_batches(s, row),
                            });
 }
 
@@ -772,24 +733,6 @@ static uint64_t settle_row_steps(const struct shard *s, const struct settle_row 
         return MIN(le64_get(row->last_offset) - le64_get(row->first_offset),
                    g ? g->leases.n_nodes : 0) +
                1;
-}
-
-/* If it returns false, the request has failed or is deferred. */
-static bool settle_kind_is_known(struct request *r, enum settle_kind kind) {
-        const unsigned level = kind == SETTLE_SNOOZE   ? FEATURE_LEVEL_SNOOZES
-                               : kind == SETTLE_DELETE ? FEATURE_LEVEL_LATE_ACK
-                                                       : 0;
-
-        if (level == 0 || broker_metadata_state(r->broker)->cluster.feature_level >= level)
-                return true;
-        if (!request_await_metadata(r, handle_group_settle))
-                request_fail(
-                        r,
-                        kind == SETTLE_SNOOZE ? DRMQ_ERROR_UNKNOWN_TYPE : DRMQ_ERROR_NOT_PERMITTED,
-                        "Messages cannot be %s until the cluster is at feature level %u (see drmqctl nodes)",
-                        kind == SETTLE_SNOOZE ? "snoozed" : "deleted by a receipt",
-                        level);
-        return false;
 }
 
 /* The shard that the rows are of. What is said of a deleted topic is in no other's way, unless there is
@@ -807,8 +750,6 @@ settle_route(struct request *r, const struct settle_row *rows, size_t n, bool *r
                                 "The request to acknowledge, nack or extend leases is malformed");
                         return NULL;
                 }
-                if (!settle_kind_is_known(r, rows[i].kind))
-                        return NULL;
                 if (i > 0 && le64_get(rows[i].partition_id) == id)
                         continue;
                 id = le64_get(rows[i].partition_id);
@@ -852,7 +793,7 @@ void handle_group_settle(struct request *r) {
                 return;
         }
         s = settle_route(r, rows, n, &has_orphans);
-        if (!s || !settle_reports_init(&reports, r, s) ||
+        if (!s || !settle_reports_init(&reports, r) ||
             !settle_delays_fit(&delays, r, s, reports.is_declined))
                 return;
 
@@ -901,10 +842,9 @@ void handle_group_settle(struct request *r) {
                 call->results[i].error = le32_of(_DRMQ_ERROR_MAX); /* its result follows */
                 if (delays.rows && rows[i].kind == SETTLE_SNOOZE &&
                     delays.rows[i].kind == SETTLE_REJECT)
-                        settle_row_write_with_reason(
-                                r->broker, s, delays.rows + i, SNOOZE_TOO_LATE);
+                        settle_row_write_with_reason(s, delays.rows + i, SNOOZE_TOO_LATE);
                 else
-                        settle_reports_write_row(&reports, r->broker, s, (delays.rows ?: rows) + i);
+                        settle_reports_write_row(&reports, s, (delays.rows ?: rows) + i);
         }
 }
 
@@ -951,12 +891,10 @@ static bool leave_drop_orphans(struct request *r, Drmq__Proto__GroupLeaveRequest
         return true;
 }
 
-static enum group_leave leave_kind(const struct request *r,
-                                   const Drmq__Proto__GroupLeaveRequest *q) {
+static enum group_leave leave_kind(const Drmq__Proto__GroupLeaveRequest *q) {
         if (q->keeps_leases)
                 return LEAVE_DEPARTED;
-        if (q->is_unseen &&
-            broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_HOLDS)
+        if (q->is_unseen)
                 return LEAVE_UNSEEN;
         return LEAVE_CLEAN;
 }
@@ -996,6 +934,6 @@ void handle_group_leave(struct request *r) {
                 if (q->keeps_leases)
                         leave_leases(s->coordinator, g, q->member);
                 group_write_leave(
-                        coordinator_write(s->coordinator), g->id, q->member, leave_kind(r, q));
+                        coordinator_write(s->coordinator), g->id, q->member, leave_kind(q));
         }
 }

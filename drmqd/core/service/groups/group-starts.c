@@ -166,8 +166,7 @@ bool start_is_due(const struct broker *b,
                   uint64_t partition_id,
                   const char *group,
                   uint64_t offset) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_STARTS &&
-               (is_acked(b, partition_id) || start_find(s->state, partition_id, group)) &&
+        return (is_acked(b, partition_id) || start_find(s->state, partition_id, group)) &&
                start_is_change(s->state, partition_id, group, offset, /* flags= */ 0);
 }
 
@@ -182,7 +181,7 @@ static uint64_t start_of_commit(const struct request *r,
         if (p->start > 0)
                 return p->start - 1;
         if (r->type == FRAME_POSITION_COMMIT && q->n_instead_of == 0)
-                return 0; /* a reset by an earlier release */
+                return 0; /* an unconditional commit is a reset */
         if (state_position(s, q->group, p->partition_id, &offset))
                 return old && old->is_by_member && !is_consumer ? 0 : p->offset;
 

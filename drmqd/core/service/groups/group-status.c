@@ -622,8 +622,6 @@ void handle_group_change(struct request *r) {
                 return;
         }
 
-        if (!groups_are_known(r))
-                return;
         if (q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_RESET &&
             !reset_is_allowed(r, call->shard, q))
                 return;

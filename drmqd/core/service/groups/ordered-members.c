@@ -89,15 +89,7 @@ static bool fail_name(struct request *r, const char *what) {
 }
 
 bool ordered_request_is_valid(struct request *r, const char *group) {
-        if (!wide_name_is_valid(group))
-                return fail_name(r, "group name");
-        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_ORDERED)
-                return true;
-        request_fail(r,
-                     DRMQ_ERROR_NOT_PERMITTED,
-                     "Ordered groups are not available until every node of the cluster runs this "
-                     "version (see drmqctl nodes)");
-        return false;
+        return wide_name_is_valid(group) || fail_name(r, "group name");
 }
 
 static void fail_coordinator(struct request *r, enum drmq_error error) {

@@ -85,22 +85,16 @@ static bool must_wait(struct broker *b, const Drmq__Proto__OrderedRejectRequest 
 static bool check_support(struct request *r, const char *group, const char *topic) {
         char name[DEAD_LETTER_NAME_SIZE];
 
-        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_REJECT)
-                request_fail(
-                        r,
-                        DRMQ_ERROR_UNKNOWN_TYPE,
-                        "Ordered groups have no dead letters until every node runs this version");
-        else if (!group_name_is_valid(group) ||
-                 strlen(dead_letter_name(group, topic, name)) > TOPIC_NAME_MAX)
-                request_fail(
-                        r,
-                        DRMQ_ERROR_INVALID_NAME,
-                        "Group %s cannot have a dead-letter topic: its name may have only ASCII letters, digits, '.', '_' and '-', and " DEAD_LETTER_PREFIX
-                        "GROUP.TOPIC at most %u characters",
-                        group,
-                        TOPIC_NAME_MAX);
-        else
+        if (group_name_is_valid(group) &&
+            strlen(dead_letter_name(group, topic, name)) <= TOPIC_NAME_MAX)
                 return true;
+        request_fail(
+                r,
+                DRMQ_ERROR_INVALID_NAME,
+                "Group %s cannot have a dead-letter topic: its name may have only ASCII letters, digits, '.', '_' and '-', and " DEAD_LETTER_PREFIX
+                "GROUP.TOPIC at most %u characters",
+                group,
+                TOPIC_NAME_MAX);
         return false;
 }
 

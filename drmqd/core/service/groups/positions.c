@@ -178,11 +178,8 @@ static bool commit_add_metadata(struct request *r,
 
         if (r->type != FRAME_ORDERED_COMMIT)
                 return true;
-        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_KAFKA_GROUPS)
-                position_extras_write(w,
-                                      group,
-                                      p->partition_id,
-                                      (struct position_extras){ p->epoch, p->negative });
+        position_extras_write(
+                w, group, p->partition_id, (struct position_extras){ p->epoch, p->negative });
         if (!p->metadata[0])
                 return true;
         size = strlen(p->metadata);

@@ -38,7 +38,7 @@ static void on_current(struct request *r) {
         s = broker_find_shard(r->broker, q->shard);
         if (s && broker_refusal(r->broker, s) == DRMQ_ERROR_NONE &&
             find_scope(r->broker, q->join, scope)) {
-                settings_log(r->broker, s, scope, /* ids= */ NULL, 0);
+                settings_log(r->broker, s, scope);
                 if (slots_await(r, s, q->join->group, scope, handle_group_receive))
                         return;
         }
@@ -86,8 +86,7 @@ bool queue_settings_supply(struct request *r, const Drmq__Proto__GroupReceiveReq
                 n_new += alter.setting[i]->value > 0 &&
                          stored_by(metadata, scope, alter.setting[i]->key, DRMQ_GROUP_BY_WORKER)
                                          .value == 0;
-        if (!queue_settings_are_known(r, handle_group_receive) ||
-            !reserve_admit(r,
+        if (!reserve_admit(r,
                            RESERVE_GROUP_SETTINGS,
                            /* shard= */ 0,
                            metadata->group_configs.n_nodes,

@@ -39,19 +39,7 @@ static int compare_reports(const void *a, const void *b) {
         return compare_tokens(x, y) ?: CMP(f.kind, g.kind) ?: CMP(f.exit_status, g.exit_status) ?: CMP(f.n_text, g.n_text) ?: memcmp(f.text, g.text, f.n_text);
 }
 
-/* Below the feature level, only the leader knows the reports. */
-static void note_reports(const Drmq__Proto__GroupSettleRequest *q, struct shard *s) {
-        for (size_t i = 0; i < q->n_failure; i++) {
-                const Drmq__Proto__GroupFailure *f = q->failure[i];
-                struct group *g = groups_find_id(&s->state->groups, f->group_id);
-                const struct failure failure = failure_of(f);
-
-                if (g && group_holds(g, f->n_resets, f->offset, f->offset, f->delivery))
-                        failures_note(g, f->offset, f->delivery, &failure);
-        }
-}
-
-bool settle_reports_init(struct settle_reports *sr, struct request *r, struct shard *s) {
+bool settle_reports_init(struct settle_reports *sr, struct request *r) {
         const size_t n_rows = r->frame.table.size / sizeof(struct settle_row);
         _cleanup_(message_freep) Drmq__Proto__GroupSettleRequest *q = NULL;
 
@@ -65,19 +53,6 @@ bool settle_reports_init(struct settle_reports *sr, struct request *r, struct sh
                 return false;
         }
 
-        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_FAILURES) {
-                if (q->reason.len == 0) {
-                        note_reports(q, s);
-                        return true;
-                }
-                if (!request_await_metadata(r, handle_group_settle))
-                        request_fail(
-                                r,
-                                DRMQ_ERROR_NOT_PERMITTED,
-                                "A nack cannot have a reason until the cluster is at feature level 8 (see drmqctl nodes)");
-                return false;
-        }
-
         sr->reports = new (struct failure_report, q->n_failure + 1);
         sr->is_used = new0(bool, q->n_failure + 1);
         if (!sr->reports || !sr->is_used) {
@@ -87,10 +62,8 @@ bool settle_reports_init(struct settle_reports *sr, struct request *r, struct sh
         if (q->n_failure > 1)
                 qsort((void *) q->failure, q->n_failure, sizeof(void *), compare_reports);
         sr->has_reason = q->reason.len > 0;
-        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_ATTEMPTS) {
-                sr->is_declined = q->is_declined;
-                sr->disables_breaker = q->disables_breaker;
-        }
+        sr->is_declined = q->is_declined;
+        sr->disables_breaker = q->disables_breaker;
         sr->message = TAKE_PTR(q);
         return true;
 }
@@ -164,7 +137,6 @@ void settle_reports_disable_breakers(const struct settle_reports *sr,
         }
 }
 
-/* The member proves the feature level, which this node's replica of shard 0 may not know yet. */
 bool settle_reports_write_start(const struct settle_reports *sr,
                                 struct shard *s,
                                 const struct settle_row *row) {
@@ -181,7 +153,6 @@ bool settle_reports_write_start(const struct settle_reports *sr,
 }
 
 void settle_reports_write_row(struct settle_reports *sr,
-                              const struct broker *b,
                               struct shard *s,
                               const struct settle_row *row) {
         struct byte_writer *w = coordinator_write(s->coordinator);
@@ -206,11 +177,10 @@ void settle_reports_write_row(struct settle_reports *sr,
                 q.outcome = OUTCOME_DECLINE;
                 group_write_settle(w, &q);
         } else
-                settle_row_write(b, s, w, row);
+                settle_row_write(s, w, row);
 }
 
-void settle_row_write_with_reason(const struct broker *b,
-                                  struct shard *s,
+void settle_row_write_with_reason(struct shard *s,
                                   const struct settle_row *row,
                                   const char *reason) {
         struct byte_writer *w = coordinator_write(s->coordinator);
@@ -222,5 +192,5 @@ void settle_row_write_with_reason(const struct broker *b,
         };
 
         failures_write(w, &report, 1);
-        settle_row_write(b, s, w, row);
+        settle_row_write(s, w, row);
 }

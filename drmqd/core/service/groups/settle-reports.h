@@ -13,12 +13,11 @@ struct settle_reports {
         struct failure_report *reports;           /* for one row */
         bool *is_used;                            /* for each report of the message */
         bool has_reason;                          /* for all rows */
-        bool is_declined,
-                disables_breaker; /* as in the message, if the feature level allows them */
+        bool is_declined, disables_breaker;       /* as in the message */
 };
 
-/* Return: false if the request has been answered or deferred. */
-bool settle_reports_init(struct settle_reports *sr, struct request *r, struct shard *s);
+/* Return: false if the request has been answered. */
+bool settle_reports_init(struct settle_reports *sr, struct request *r);
 void settle_reports_done(struct settle_reports *sr);
 /* Call it before coordinator_ask(), because the caller does not expect the results of these operations. */
 void settle_reports_disable_breakers(const struct settle_reports *sr,
@@ -31,11 +30,9 @@ bool settle_reports_write_start(const struct settle_reports *sr,
                                 const struct settle_row *row);
 /* Like settle_row_write(), with the reports about the messages of @row. */
 void settle_reports_write_row(struct settle_reports *sr,
-                              const struct broker *b,
                               struct shard *s,
                               const struct settle_row *row);
 /* Like settle_row_write(), with a reason of the leader's own. */
-void settle_row_write_with_reason(const struct broker *b,
-                                  struct shard *s,
+void settle_row_write_with_reason(struct shard *s,
                                   const struct settle_row *row,
                                   const char *reason);

@@ -422,10 +422,8 @@ bool id_guard_check(struct request *r,
                 needs_others |= is_open(claims + i);
                 has_stored_id |= claims[i].is_stored_id;
         }
-        if (!needs_others ||
-            broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_JOB_RULES ||
-            (guard->is_ordinary && !has_stored_id && !x.defers &&
-             !is_queue(guard->shard, x.topic->partitions[0])))
+        if (!needs_others || (guard->is_ordinary && !has_stored_id && !x.defers &&
+                              !is_queue(guard->shard, x.topic->partitions[0])))
                 return true;
         if (r->id_inquiry && !take_results(r, &x, claims, n))
                 return false;

@@ -16,8 +16,6 @@
 #include "proto/table.h"
 #include "state/topics/keys.h"
 
-#define FEATURE_LEVEL_ID_MOVES 13u
-
 /* Returns the shard's mark for an id, or NULL. */
 const struct key *id_mark_find(const struct shard *s, const struct key_hash *id);
 /* Writes a mark with the contents of @k. */

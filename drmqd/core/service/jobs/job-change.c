@@ -369,9 +369,7 @@ static void write_operations(struct job_call *call) {
                         job_call_free(call);
                         return;
                 }
-                if (broker_metadata_state(call->request->broker)->cluster.feature_level >=
-                            FEATURE_LEVEL_FINISHED &&
-                    jobs_have_stale_marks(g))
+                if (jobs_have_stale_marks(g))
                         jobs_write(coordinator_write(c), GROUP_OP_UNMARK, g->id, g->first_offset);
         }
         for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
@@ -407,11 +405,7 @@ static void write_operations(struct job_call *call) {
                         jobs_write(coordinator_write(c), GROUP_OP_RUN, g->id, item->offset);
                 else if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL)
                         jobs_write(coordinator_write(c),
-                                   broker_metadata_state(call->request->broker)
-                                                           ->cluster.feature_level >=
-                                                   FEATURE_LEVEL_CANCEL_FINAL
-                                           ? GROUP_OP_CANCEL_FINAL
-                                           : GROUP_OP_CANCEL,
+                                   GROUP_OP_CANCEL_FINAL,
                                    call->partition_id,
                                    item->offset);
                 else
@@ -728,14 +722,6 @@ void handle_job_change(struct request *r) {
         q = message;
         if (!request_is_valid(q)) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request to change jobs is malformed");
-                return;
-        }
-        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_JOBS) {
-                if (!request_await_metadata(r, handle_job_change))
-                        request_fail(
-                                r,
-                                DRMQ_ERROR_UNKNOWN_TYPE,
-                                "Single jobs cannot be changed until every node runs this version");
                 return;
         }
         /* A retry also writes to another topic, and this node may not know yet that it was promoted. */

@@ -72,10 +72,8 @@ int job_link(struct broker *b,
         if (!g)
                 return 0;
         tally_write_retry(w, g, s->state, retry.offset, retry.new_offset);
-        if (metadata->cluster.feature_level < FEATURE_LEVEL_JOB_IDS)
-                return 0;
         if (claim.key.hash != 0)
-                job_write_rules(w, &s->state->groups.ids, metadata->cluster.feature_level);
+                job_write_rules(w, &s->state->groups.ids);
         job_write_link(w,
                        retry.partition_id,
                        retry.offset,
@@ -343,11 +341,6 @@ void handle_job_find(struct request *r) {
         if (q->n_partition_id == 0 || q->id.len > PRODUCE_KEY_BYTES_MAX ||
             q->n_partition_id > (q->id.len > 0 ? PARTITIONS_PER_TOPIC_MAX : 1)) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request to find a job is malformed");
-                return;
-        }
-        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_JOB_IDS) {
-                if (!request_await_metadata(r, handle_job_find))
-                        request_fail(r, DRMQ_ERROR_UNKNOWN_TYPE, "%s", JOB_IDS_LEVEL_ERROR);
                 return;
         }
         if (!group_route(r, q->partition_id, q->n_partition_id, handle_job_find, &s) ||

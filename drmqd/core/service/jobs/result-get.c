@@ -486,14 +486,10 @@ static bool add_topics(struct job_call *call,
 }
 
 /* Whether any of several groups may still establish itself as the one that decides a job. */
-static bool is_contested(struct job_call *call,
-                         struct group *first,
-                         const struct group *decider,
-                         const struct job_terms *terms) {
+static bool
+is_contested(struct group *first, const struct group *decider, const struct job_terms *terms) {
         return decider && terms->group == 0 && terms->keep_ms > 0 && group_next_of(first) &&
-               job_group_is_provisional(decider) &&
-               broker_metadata_state(call->request->broker)->cluster.feature_level >=
-                       FEATURE_LEVEL_DECIDERS;
+               job_group_is_provisional(decider);
 }
 
 static bool is_finished_by_all(struct group *first, uint64_t offset) {
@@ -514,7 +510,7 @@ static int search_plan(struct job_call *call,
         struct search *x = call->extra;
         const uint64_t offset = x->offset;
         const int64_t now_ms = shard_expiry_ms(call->shard);
-        const bool is_open = is_contested(call, first, g, terms);
+        const bool is_open = is_contested(first, g, terms);
         const bool is_wanted =
                 !g || !(is_open ? is_finished_by_all(first, offset) : job_is_finished(g, offset));
         const struct waiting *w = g ? group_waiting(g, offset) : NULL;
@@ -581,8 +577,7 @@ void handle_result_get(struct request *r) {
         struct shard *s;
         uint64_t offset;
 
-        if (!request_unpack(r, &drmq__proto__result_get_request__descriptor, &message) ||
-            !results_are_known(r, handle_result_get))
+        if (!request_unpack(r, &drmq__proto__result_get_request__descriptor, &message))
                 return;
         q = message;
         if (!group_route(r, &q->partition_id, 1, handle_result_get, &s))

@@ -79,17 +79,6 @@ static struct result_store *result_store_free(struct result_store *x) {
 }
 DEFINE_CLEANUP(struct result_store *, result_store_free)
 
-bool results_are_known(struct request *r, void (*handler)(struct request *r)) {
-        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_RESULTS)
-                return true;
-        if (!request_await_metadata(r, handler))
-                request_fail(
-                        r,
-                        DRMQ_ERROR_UNKNOWN_TYPE,
-                        "Jobs have no results until the cluster is at feature level 9 (see drmqctl nodes)");
-        return false;
-}
-
 static void finish(struct waiter *w, int error) {
         _cleanup_(result_store_freep) struct result_store *x =
                 CONTAINER_OF(w, struct result_store, waiter);
@@ -176,10 +165,6 @@ static bool may_write(const struct request *r, const char *topic) {
                 conn_may(r->conn, RIGHT_WRITE, RESOURCE_TOPIC, result_topic_name(topic, name)));
 }
 
-static bool has_deciders(struct broker *b) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_DECIDERS;
-}
-
 /* Whether the default group has shown that it stores no results: it has finished this job without one, or stays away. */
 static bool
 has_given_way(struct broker *b, const struct shard *s, struct group *g, uint64_t offset) {
@@ -229,8 +214,7 @@ static bool decides(struct result_store *x,
                     struct group *g) {
         struct broker *b = x->request->broker;
         struct group *decider = job_deciding_group(x->shard, source->id, item->group);
-        const bool may_establish =
-                item->group == 0 && has_deciders(b) && !(g->flags & GROUP_DECIDES_RESULTS);
+        const bool may_establish = item->group == 0 && !(g->flags & GROUP_DECIDES_RESULTS);
 
         item->establishes =
                 may_establish && (g == decider || streq(g->name, RESULT_GROUP_DEFAULT)); /* I5 */
@@ -410,7 +394,7 @@ static int fill_proposal(struct result_store *x, struct proposal *p, int64_t tim
                 char parent[STEP_PARENT_SIZE];
 
                 if (item->is_acked)
-                        settle_row_write(x->request->broker, s, &operations, x->rows + i);
+                        settle_row_write(s, &operations, x->rows + i);
                 if (item->step_target > 0 &&
                     step_add(
                             s,
@@ -503,7 +487,7 @@ static void on_barrier(struct group_barrier *barrier, int error) {
         }
         for (size_t i = 0; i < x->n; i++)
                 n_results += (unsigned) (x->items[i].target > 0) + (x->items[i].step_target > 0);
-        policy_prepare_expiry(x->request->broker, x->shard);
+        policy_prepare_expiry(x->shard);
         time_ms = shard_append_time_ms(x->shard);
         p = proposal_new(ENTRY_PRODUCE, n_results + 1);
         if (!p || fill_proposal(x, p, time_ms) < 0) {
@@ -659,8 +643,7 @@ void handle_result_store(struct request *r) {
         }
         for (size_t i = 0; i < n; i++)
                 ids[i] = le64_get(x->rows[i].partition_id);
-        if (!results_are_known(r, handle_result_store) ||
-            !group_route(r, ids, n, handle_result_store, &x->shard))
+        if (!group_route(r, ids, n, handle_result_store, &x->shard))
                 return;
         for (size_t i = 0; i < n; i++)
                 if (x->items[i].result.keep_ms > 0 && !apply_terms(x, i))

@@ -37,5 +37,3 @@ const struct topic_partition *results_find_target(struct request *r,
                                                   const char *prefix);
 /* Whether the client may create @group on these partitions. If not, the request is answered. */
 bool results_admit_group(struct request *r, const char *group, const uint64_t *ids, size_t n);
-/* Whether the cluster has FEATURE_LEVEL_RESULTS. If not, the request is answered, or deferred to @handler. */
-bool results_are_known(struct request *r, void (*handler)(struct request *r));

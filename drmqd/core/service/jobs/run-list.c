@@ -367,9 +367,8 @@ static struct shard *admit(struct request *r, const Drmq__Proto__RunsRequest *q)
         const struct state *metadata = broker_metadata_state(r->broker);
         struct shard *s = broker_find_shard(r->broker, q->shard);
         const enum drmq_error error = s ? broker_refusal(r->broker, s) : DRMQ_ERROR_NOT_LEADER;
-        const bool is_old = metadata->cluster.feature_level < FEATURE_LEVEL_HISTORY;
 
-        if ((is_old || (q->topic[0] && !state_topic(metadata, q->topic))) &&
+        if (q->topic[0] && !state_topic(metadata, q->topic) &&
             request_await_metadata(r, handle_runs))
                 return NULL;
         if (!r->conn)
@@ -379,8 +378,6 @@ static struct shard *admit(struct request *r, const Drmq__Proto__RunsRequest *q)
                  (q->step_ms != 0 && q->step_ms != RUN_SHORT_STEP_MS &&
                   q->step_ms != RUN_LONG_STEP_MS))
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The request for the history is malformed");
-        else if (is_old)
-                request_fail(r, DRMQ_ERROR_UNKNOWN_TYPE, HISTORY_LEVEL_ERROR);
         else if (error != DRMQ_ERROR_NONE)
                 request_fail_of(r, q->shard, error, "%s", drmq_error_text(error));
         else if (!request_await(r, AWAITED_SHARDS, &q->shard, 1, handle_runs))

@@ -27,8 +27,7 @@ struct reporting {
         size_t n;
 };
 
-/* A member without reports does not start a shard's history. It may be from an earlier release, whose drmq-snapshot could
- * then no longer verify a backup. */
+/* A member without reports does not start a shard's history. */
 static bool has_worker(const struct shard *s, const struct settle_row *row, bool has_reports) {
         const struct group *g = groups_find_id(&s->state->groups, le64_get(row->group_id));
         const struct lease *l = g ? group_lease(g, le64_get(row->last_offset)) : NULL;

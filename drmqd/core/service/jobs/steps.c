@@ -31,14 +31,6 @@ static const char *const term_headers[_STEP_TERM_MAX] = {
         [STEP_PARENT] = "drmq-step-parent",
 };
 
-static bool leader_runs_steps(const struct broker *b) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_LEADER_STEPS;
-}
-
-static bool has_marks(const struct broker *b) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_STEP_MARKS;
-}
-
 const char *step_term(const char *terms, enum step_term which) {
         for (unsigned i = 0; i < which; i++)
                 terms += strlen(terms) + 1;
@@ -120,8 +112,7 @@ const char *step_parent_format(char dest[static STEP_PARENT_SIZE],
         const struct topic_partition *tp = state_topic_partition(metadata, partition_id);
         const struct job_record *job = job_record_at(&s->state->groups.ids, partition_id, offset);
 
-        if (!tp || !job || job->key.hash == 0 ||
-            metadata->cluster.feature_level < FEATURE_LEVEL_STEP_PARENTS)
+        if (!tp || !job || job->key.hash == 0)
                 return NULL;
         (void) snprintf(dest,
                         STEP_PARENT_SIZE,
@@ -153,7 +144,6 @@ static void write_client(struct byte_writer *w, const struct conn *c) {
 
 static char *make_terms(const struct request *r, const Drmq__Proto__StepRequest *q) {
         const struct owner o = owner_of(&r->conn->principal, r->conn->groups);
-        const bool has_owner = leader_runs_steps(r->broker);
         struct byte_writer w = {};
         bool is_vouched = false;
         char text[USER_NAME_MAX + 3];
@@ -163,7 +153,7 @@ static char *make_terms(const struct request *r, const Drmq__Proto__StepRequest 
                 write_text(&w, " ");
         }
         byte_writer_u8(&w, 0);
-        for (size_t i = 0; has_owner && i < q->n_topic; i++) {
+        for (size_t i = 0; i < q->n_topic; i++) {
                 const struct topic *t = state_topic(broker_metadata_state(r->broker), q->topic[i]);
 
                 (void) snprintf(text, sizeof(text), "%" PRIu32 " ", t ? t->n_partitions : 1);
@@ -173,15 +163,15 @@ static char *make_terms(const struct request *r, const Drmq__Proto__StepRequest 
         byte_writer_u8(&w, 0);
         (void) snprintf(
                 text, sizeof(text), "%c%c%s", '0' + (int) o.kind, is_vouched ? '+' : ':', o.name);
-        write_text(&w, has_owner ? text : "");
+        write_text(&w, text);
         byte_writer_u8(&w, 0);
-        write_text(&w, has_owner && o.groups ? o.groups : "");
+        write_text(&w, o.groups ?: "");
         byte_writer_u8(&w, 0);
-        if (is_vouched && has_marks(r->broker))
+        if (is_vouched)
                 write_client(&w, r->conn);
         byte_writer_u8(&w, 0);
         byte_writer_u8(&w, 0); /* STEP_STORER */
-        write_text(&w, has_marks(r->broker) ? "1" : "");
+        write_text(&w, "1");   /* STEP_ORDERED */
         byte_writer_u8(&w, 0);
         return take_terms(&w);
 }
@@ -199,7 +189,7 @@ bool steps_need_mark(const struct request *r, uint64_t partition_id) {
 
 /* A mark names a user, so it would lose the limit of a token. */
 bool steps_can_mark(const struct request *r) {
-        return has_marks(r->broker) && !conn_grants(r->conn).limit;
+        return !conn_grants(r->conn).limit;
 }
 
 void steps_mark(const struct request *r,
@@ -221,11 +211,6 @@ bool step_request_unpack(struct request *r,
                          char **ret_terms) {
         _cleanup_(message_freep) Drmq__Proto__StepRequest *q = NULL;
 
-        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_STEPS) {
-                if (!request_await_metadata(r, handler))
-                        request_fail(r, DRMQ_ERROR_UNKNOWN_TYPE, STEP_LEVEL_ERROR);
-                return false;
-        }
         if (!request_unpack(r, &drmq__proto__step_request__descriptor, (void **) &q))
                 return false;
         for (size_t i = 0; i < q->n_topic; i++) {
@@ -251,7 +236,7 @@ bool step_request_unpack(struct request *r,
 bool step_target_is_ready(struct request *r, struct shard *s, uint64_t partition_id) {
         const struct partition *p = state_partition(s->state, partition_id);
 
-        if ((p && p->steps) || !leader_runs_steps(r->broker))
+        if (p && p->steps)
                 return true;
         steps_write_claim(coordinator_write(s->coordinator), partition_id);
         request_fail(r, DRMQ_ERROR_BUSY, "The leader is taking over the steps of the queue");
@@ -286,8 +271,7 @@ const struct topic_partition *step_find_target(struct request *r,
         tp = results_find_target(r, s, source, STEP_PREFIX);
         if (!tp || groups_find(&s->state->groups, tp->id, step_name(group, name)))
                 return tp && step_target_is_ready(r, s, tp->id) ? tp : NULL;
-        if (leader_runs_steps(r->broker))
-                steps_write_claim(coordinator_write(s->coordinator), tp->id);
+        steps_write_claim(coordinator_write(s->coordinator), tp->id);
         group_write_change(coordinator_write(s->coordinator), GROUP_CHANGE_START, name, tp->id, 0);
         request_fail(r,
                      DRMQ_ERROR_BUSY,

@@ -16,9 +16,9 @@ struct topic_partition;
 enum step_term {
         STEP_TOPICS, /* as in STEP_HEADER_TOPICS */
         STEP_PARTITIONS, /* the partition count of each topic, so that every attempt places the jobs alike */
-        STEP_OWNER, /* empty if the step is from before FEATURE_LEVEL_LEADER_STEPS */
+        STEP_OWNER, /* empty if the step was stored below feature level 11 */
         STEP_OWNER_GROUPS,
-        /* The next three are empty below FEATURE_LEVEL_STEP_MARKS. */
+        /* The next three are empty if the step was stored below feature level 12. */
         STEP_CLIENT, /* owner_format() of an owner who has a right through its host or its certificate */
         STEP_STORER, /* of a step with a mark, and those that continue it: owner_format() of its storer, or STEP_APPROVED */
         STEP_ORDERED, /* not empty: its jobs without ids may be sent in several pieces, to keep their order */
@@ -28,10 +28,9 @@ enum step_term {
 };
 
 #define STEP_APPROVED "approved"
-#define FEATURE_LEVEL_STEP_PARENTS 13u
 #define STEP_PARENT_SIZE 64u
 
-/* Returns the hash of the job's id and its position, or NULL if it has no id or the feature level is too low. */
+/* Returns the hash of the job's id and its position, or NULL if it has no id. */
 const char *step_parent_format(char dest[static STEP_PARENT_SIZE],
                                const struct broker *b,
                                const struct shard *s,
@@ -58,7 +57,7 @@ struct step_message {
         const char *parent; /* STEP_PARENT; may be NULL */
 };
 
-/* Checks the feature level, and returns the StepRequest, unless @ret is NULL, and the terms of its steps.
+/* Returns the StepRequest, unless @ret is NULL, and the terms of its steps.
  * The caller frees both. Returns false if the request is answered, or deferred to @handler. */
 bool step_request_unpack(struct request *r,
                          void (*handler)(struct request *r),

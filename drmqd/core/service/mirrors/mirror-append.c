@@ -293,7 +293,7 @@ static int prepare_shard(const struct append *a, const struct mirror_slice *rows
                 has_expiry = has_expiry || le64_get(row->expires_at_ms) != 0;
         }
         if (has_expiry)
-                policy_prepare_expiry(a->request->broker, s);
+                policy_prepare_expiry(s);
         mirror_propose(s, ENTRY_GROUP, &gates, /* waiter= */ NULL, /* on_done= */ NULL);
         return 0;
 }
@@ -308,7 +308,7 @@ draft_add_time(struct draft *d, const struct mirror_slice *row, const struct mir
         const uint64_t id = le64_get(row->partition_id);
         const int64_t ms = source_ms_of(row);
 
-        if (ms > 0 && ms < d->time_ms - SOURCE_TIME_SLACK_MS && has_standby_level(d->broker) &&
+        if (ms > 0 && ms < d->time_ms - SOURCE_TIME_SLACK_MS &&
             !(next && le64_get(next->partition_id) == id &&
               source_ms_of(next) / SOURCE_TIME_SLACK_MS == ms / SOURCE_TIME_SLACK_MS))
                 mirror_write_time(&d->starts, id, head_next_offset(&d->shard->head, id), ms);

@@ -156,7 +156,7 @@ static struct group **groups_by_age(struct reading *x, const struct partition *p
         return all;
 }
 
-/* A target below FEATURE_LEVEL_DECLARED_GROUPS ignores the declaration, and would delete what other groups have read. */
+/* With cleanup acked, a placeholder keeps the target from deleting what other groups have read. */
 static bool can_omit(const struct group *g, bool has_others) {
         return group_is_placeholder(g) &&
                (!has_others || g->partition->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED);

@@ -185,15 +185,6 @@ static bool reserve_room(struct sync *x, uint64_t id, const struct mirror_group 
         return true;
 }
 
-/* Returns how much of the progress all replicas can apply. */
-static size_t progress_size(const struct broker *b, const Drmq__Proto__MirrorGroup *m) {
-        if (!has_standby_level(b) || m->progress.len == 0)
-                return 0;
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_SNOOZES
-                       ? m->progress.len
-                       : group_progress_size_without_snoozes(m->progress.data, m->progress.len);
-}
-
 static Drmq__Proto__MirrorSyncResult
 sync_group(struct sync *x, struct byte_writer *w, uint64_t id, const Drmq__Proto__MirrorGroup *m) {
         const struct mirror_group g = {
@@ -205,7 +196,7 @@ sync_group(struct sync *x, struct byte_writer *w, uint64_t id, const Drmq__Proto
                 .done = m->done,
                 .n_done = m->n_done,
                 .progress = m->progress.data,
-                .progress_bytes = progress_size(x->request->broker, m),
+                .progress_bytes = m->progress.len,
         };
         enum mirror_verdict verdict;
         uint64_t first, end;
@@ -234,9 +225,8 @@ sync_group(struct sync *x, struct byte_writer *w, uint64_t id, const Drmq__Proto
                 mirror_write_group(w, id, &g);
         }
         /* A deletion above would remove the start, so it is written with every change. */
-        if (has_standby_level(x->request->broker) &&
-            ((verdict == MIRROR_GROUP_CHANGES && m->start > 0) ||
-             start_is_change(x->shard->state, id, m->name, m->start, START_IS_COPY)))
+        if ((verdict == MIRROR_GROUP_CHANGES && m->start > 0) ||
+            start_is_change(x->shard->state, id, m->name, m->start, START_IS_COPY))
                 start_write(w, id, m->name, m->start, START_IS_COPY);
         partition_bounds(x->request->broker, id, &first, &end);
         return m->offset > end ? RESULT(BEHIND) : RESULT(SET);
@@ -290,9 +280,7 @@ sync_keys(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartit
         const struct topic_partition *tp =
                 state_topic_partition(broker_metadata_state(b), m->partition_id);
 
-        for (size_t i = 0; tp && i < m->n_key && m->key[i].len == sizeof(struct mirror_key) &&
-                           has_standby_level(b);
-             i++) {
+        for (size_t i = 0; tp && i < m->n_key && m->key[i].len == sizeof(struct mirror_key); i++) {
                 const struct mirror_key *row = (const void *) m->key[i].data;
                 const struct key_copy k = {
                         .hash = key_hash_bind(row->hash, tp->topic->partitions[0]->id),
@@ -313,20 +301,16 @@ sync_keys(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartit
 static void
 sync_records(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartition *m) {
         const struct state *s = x->shard->state;
-        const uint32_t level = broker_metadata_state(x->request->broker)->cluster.feature_level;
         const int r = m->records ? job_records_check(m->records->data.data, m->records->data.len)
                                  : -ENOENT;
 
         w->failed |= r == -ENOMEM;
-        if (r < 0 || job_links_are_full(s) || level < FEATURE_LEVEL_JOB_IDS)
+        if (r < 0 || job_links_are_full(s))
                 return;
-        job_write_rules(w, &s->groups.ids, level);
+        job_write_rules(w, &s->groups.ids);
         job_write_records(w, m->partition_id, m->records->data.data, m->records->data.len);
-        if (level >= FEATURE_LEVEL_HISTORY)
-                job_id_texts_write(
-                        w, m->partition_id, m->records->id_texts.data, m->records->id_texts.len);
-        if (level >= FEATURE_LEVEL_REPLACE &&
-            replacements_are_valid(m->records->replacements.data, m->records->replacements.len))
+        job_id_texts_write(w, m->partition_id, m->records->id_texts.data, m->records->id_texts.len);
+        if (replacements_are_valid(m->records->replacements.data, m->records->replacements.len))
                 replacements_write(w,
                                    m->partition_id,
                                    m->records->replacements.data,
@@ -358,14 +342,12 @@ sync_schedules(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorP
                 t.last_offset = want->last_offset;
                 t.n_fired = want->n_fired;
                 t.n_missed = want->n_missed;
-                if (broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_NO_OVERLAP) {
-                        t.skips.n = want->n_skipped;
-                        t.skips.n_in_row = MIN(want->n_skipped_in_row, want->n_skipped);
-                        if (want->run_end > 0 &&
-                            want->run_end <= broker_stable_offset(b, s->partition_id)) {
-                                t.skips.has_run = true;
-                                t.run_offset = want->run_end - 1;
-                        }
+                t.skips.n = want->n_skipped;
+                t.skips.n_in_row = MIN(want->n_skipped_in_row, want->n_skipped);
+                if (want->run_end > 0 &&
+                    want->run_end <= broker_stable_offset(b, s->partition_id)) {
+                        t.skips.has_run = true;
+                        t.run_offset = want->run_end - 1;
                 }
                 t.is_unbroken = false;
                 t.n_spans = t.last_ms > 0;

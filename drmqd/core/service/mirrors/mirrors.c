@@ -345,17 +345,6 @@ void mirror_propose(struct shard *s,
         byte_writer_done(w);
 }
 
-bool mirrors_are_known(struct request *r) {
-        if (broker_metadata_state(r->broker)->cluster.feature_level >= FEATURE_LEVEL_MIRRORS)
-                return true;
-        request_fail(
-                r,
-                decide_level_is_coming(r->broker, FEATURE_LEVEL_MIRRORS) ? DRMQ_ERROR_BUSY
-                                                                         : DRMQ_ERROR_NOT_PERMITTED,
-                "Mirrors are not available until every node of the cluster runs this version (see drmqctl nodes)");
-        return false;
-}
-
 static bool name_is_valid(const char *name) {
         char copy[MIRROR_NAME_MAX + 1];
 
@@ -419,7 +408,7 @@ static bool admit(struct request *r, size_t n_topics, void (*handler)(struct req
                 return false;
         }
         mirror_reports_settle(r->broker);
-        return mirrors_are_known(r);
+        return true;
 }
 
 void handle_mirrors(struct request *r) {

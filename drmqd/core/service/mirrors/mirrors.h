@@ -29,8 +29,6 @@ void mirror_reports_settle(struct broker *b);
 const struct topic *
 mirror_next_status(const struct broker *b, const struct topic *after, struct mirror_status *ret);
 
-/* Fails the request and returns false unless the cluster is at FEATURE_LEVEL_MIRRORS. */
-bool mirrors_are_known(struct request *r);
 /* Fails the request and returns false unless @source can be stored. */
 bool mirror_source_is_valid(struct request *r, const Drmq__Proto__MirrorSource *source);
 /* Writes the operation that makes a new topic a mirror. */

@@ -185,7 +185,7 @@ int firing_prepare(const struct firing *f, struct broker *b, struct shard *s) {
                 has_ttl |= i->ttl_ms > 0;
         }
         if (has_ttl)
-                policy_prepare_expiry(b, s);
+                policy_prepare_expiry(s);
         return 0;
 }
 

@@ -30,12 +30,11 @@ is_committed(const struct broker *b, const struct shard *s, uint64_t id, uint64_
         bool has_passed = false;
         uint64_t committed = 0;
 
-        if (metadata->cluster.feature_level < FEATURE_LEVEL_ROLES || !tp ||
-            has_lease_group(b, tp->topic))
+        if (!tp || has_lease_group(b, tp->topic))
                 return false;
         if (state_position(s->state, RESULT_GROUP_DEFAULT, id, &committed))
                 return committed > offset;
-        if (topic_declared_group(metadata, tp->topic, declared))
+        if (topic_declared_group(tp->topic, declared))
                 return state_position(s->state, declared, id, &committed) && committed > offset;
 
         for (struct map_node *n = state_position_from(s->state, id, "");

@@ -14,9 +14,6 @@
 #include "drmqd/core/service/service.h"
 #include "state/topics/schedule-message.h"
 
-static_assert(FEATURE_LEVEL_SCHEDULES == FEATURE_LEVEL_SHARE_GROUPS,
-              "share_groups_are_known() checks it");
-
 #define ACTION(name) DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_##name
 #define PAGE_ROWS 1000u
 #define PAGE_BYTES ((size_t) 256 << 10)
@@ -292,7 +289,7 @@ propose(struct request *r, uint64_t call, struct byte_writer *w, const struct sc
 }
 
 /* Returns what is wrong with the fields that are cheap to check, or NULL. */
-static const char *check_fields(const Drmq__Proto__Schedule *m, uint64_t feature_level) {
+static const char *check_fields(const Drmq__Proto__Schedule *m) {
         bool has_ttl = false;
         uint64_t ms;
 
@@ -317,8 +314,6 @@ static const char *check_fields(const Drmq__Proto__Schedule *m, uint64_t feature
                 if (streq(m->header[i]->name, SCHEDULE_HEADER_TTL)) {
                         const ProtobufCBinaryData v = m->header[i]->value;
 
-                        if (feature_level < FEATURE_LEVEL_SCHEDULE_TTL)
-                                return "A schedule's time to live needs feature level 11 (see drmqctl nodes)";
                         if (has_ttl || !m->header[i]->has_value ||
                             !result_parse_number(v.data, v.len, &ms) || ms == 0 ||
                             ms > (uint64_t) JOB_DELAY_MS_MAX)
@@ -460,8 +455,7 @@ keep_owner(const struct request *r, const Drmq__Proto__Schedule *m, struct sched
         const struct state *metadata = broker_metadata_state(r->broker);
         const struct access_user *u = access_find_user(&metadata->access, m->owner);
         const bool is_outside = user_is_outside(m->owner) && user_name_is_valid(m->owner) &&
-                                strlen(m->owner_groups) <= OIDC_GROUPS_BYTES_MAX &&
-                                metadata->cluster.feature_level >= outside_user_level(m->owner);
+                                strlen(m->owner_groups) <= OIDC_GROUPS_BYTES_MAX;
 
         if ((!u && !is_outside) || !is_admin(r))
                 return false;
@@ -557,12 +551,7 @@ static void store(struct request *r,
         const struct state *metadata = broker_metadata_state(r->broker);
         _cleanup_(byte_writer_done) struct byte_writer w = {};
 
-        if (old && metadata->cluster.feature_level < FEATURE_LEVEL_SCHEDULE_REPLACE)
-                request_fail(
-                        r,
-                        DRMQ_ERROR_NOT_PERMITTED,
-                        "A schedule cannot be changed until every node of the cluster runs this version (see drmqctl nodes)");
-        else if ((schedule_find_id(metadata, x->id) ?: old) != old)
+        if ((schedule_find_id(metadata, x->id) ?: old) != old)
                 respond(r, CHANGE_TAKEN, /* x= */ NULL, q->call);
         else if (!schedules_have_room(metadata, old, schedule_bytes(x)))
                 request_fail(r,
@@ -635,8 +624,7 @@ static bool has_other_groups(const struct request *r, const struct schedule *x) 
 }
 
 /* Sets m->no_overlap, and removes the headers that ask for it. Returns what is wrong with them, or NULL. */
-static const char *
-take_overlap(Drmq__Proto__Schedule *m, const struct schedule *old, uint64_t feature_level) {
+static const char *take_overlap(Drmq__Proto__Schedule *m, const struct schedule *old) {
         size_t n = 0;
 
         m->no_overlap = old && old->no_overlap && !m->allows_overlap;
@@ -655,18 +643,15 @@ take_overlap(Drmq__Proto__Schedule *m, const struct schedule *old, uint64_t feat
                         return "The header " SCHEDULE_HEADER_NO_OVERLAP " must be yes or no";
         }
         m->n_header = n;
-        return m->no_overlap && feature_level < FEATURE_LEVEL_NO_OVERLAP
-                       ? "A schedule without overlap needs feature level 13 (see drmqctl nodes)"
-                       : NULL;
+        return NULL;
 }
 
 /* @old is the schedule that has the name, or NULL. */
 static void
 define(struct request *r, const Drmq__Proto__ScheduleChangeRequest *q, const struct schedule *old) {
         _cleanup_(byte_writer_done) struct byte_writer message = {};
-        const uint64_t level = broker_metadata_state(r->broker)->cluster.feature_level;
         Drmq__Proto__Schedule wanted = *q->schedule, *m = &wanted;
-        const char *problem = take_overlap(m, old, level) ?: check_fields(m, level);
+        const char *problem = take_overlap(m, old) ?: check_fields(m);
         const int64_t now_ms = now_ms_of(r);
         const bool is_copy = q->mirror_epoch != 0;
         struct schedule x = {
@@ -771,8 +756,7 @@ void handle_schedule_change(struct request *r) {
                 request_fail(r, DRMQ_ERROR_MALFORMED, "The schedule request is malformed");
                 return;
         }
-        if (request_await_metadata(r, handle_schedule_change) ||
-            !share_groups_are_known(r, "Schedules", handle_schedule_change) || is_fenced(r, q))
+        if (request_await_metadata(r, handle_schedule_change) || is_fenced(r, q))
                 return;
 
         x = schedule_find(metadata, q->schedule->name);

@@ -467,9 +467,7 @@ void scheduler_run(struct scheduler *sc,
                              sc->run_partition,
                              unfinished_end - 1);
         else {
-                item.status.skips.has_run |=
-                        x->no_overlap || broker_metadata_state(sc->broker)->cluster.feature_level >=
-                                                 FEATURE_LEVEL_ROLES;
+                item.status.skips.has_run = true;
                 item.status.skips.n_in_row = 0;
                 quota_charge_write(sc->broker, caller, schedule_cost(x));
                 sc->run = r;

@@ -328,9 +328,8 @@ static void review_backlog(struct step_runner *y, const struct step_backlog *k) 
         const struct state *metadata = broker_metadata_state(y->broker);
         const struct topic *t = state_topic(metadata, k->queue);
 
-        if (!t || metadata->cluster.feature_level < FEATURE_LEVEL_STALLS ||
-            !(needs_stall(y, k, STALL_STEP_BYTES, false) ||
-              needs_stall(y, k, STALL_STEP_COUNT, false)))
+        if (!t || !(needs_stall(y, k, STALL_STEP_BYTES, false) ||
+                    needs_stall(y, k, STALL_STEP_COUNT, false)))
                 return;
         for (uint32_t i = 0; i < t->n_partitions; i++) {
                 const struct group *g =

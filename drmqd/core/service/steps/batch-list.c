@@ -76,11 +76,6 @@ void handle_batch_list(struct request *r) {
 
         if (!request_unpack(r, &drmq__proto__batch_list_request__descriptor, (void **) &q))
                 return;
-        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_LEADER_STEPS) {
-                if (!request_await_metadata(r, handle_batch_list))
-                        request_fail(r, DRMQ_ERROR_UNKNOWN_TYPE, BATCH_LEVEL_ERROR);
-                return;
-        }
         if (!group_route(r, &q->partition_id, 1, handle_batch_list, &s))
                 return;
         if (!r->conn) {

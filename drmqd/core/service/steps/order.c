@@ -124,10 +124,6 @@ int order_enter(struct step_runner *y, struct step *step, json_t *sends) {
         return 0;
 }
 
-static bool has_pipelines(const struct attempt *x) {
-        return attempt_metadata(x)->cluster.feature_level >= FEATURE_LEVEL_STEP_MARKS;
-}
-
 /* Returns the idempotency key under which the jobs of @t are in flight, or NULL. */
 static const char *key_in_flight(const struct step_turn *t) {
         const struct attempt *x = t->step->attempt;
@@ -162,7 +158,7 @@ bool order_admit(struct attempt *x, const char **ret_after) {
                 attempt_fail(x, TROUBLE_WAITING, "an earlier step has not been read");
                 return false;
         }
-        if (latest && n == 1 && !x->unit->has_ids && has_pipelines(x))
+        if (latest && n == 1 && !x->unit->has_ids)
                 *ret_after = key_in_flight(latest);
         if (!latest || *ret_after)
                 return true;
@@ -175,7 +171,7 @@ bool order_admit(struct attempt *x, const char **ret_after) {
 void order_on_sending(struct attempt *x) {
         const struct step *step = x->step;
 
-        for (size_t i = 0; i < step->n_turns && step->stalled_usec == 0 && has_pipelines(x); i++)
+        for (size_t i = 0; i < step->n_turns && step->stalled_usec == 0; i++)
                 if (step->turns[i].step && x->units + step->turns[i].unit == x->unit)
                         wake_next(x->runner, step->turns + i);
 }

@@ -219,13 +219,6 @@ void handle_step_approve(struct request *r) {
 
         if (!request_unpack(r, &drmq__proto__step_approve_request__descriptor, (void **) &q))
                 return;
-        if (broker_metadata_state(r->broker)->cluster.feature_level < FEATURE_LEVEL_STEP_MARKS) {
-                if (!request_await_metadata(r, handle_step_approve))
-                        request_fail(r,
-                                     DRMQ_ERROR_UNKNOWN_TYPE,
-                                     "Approving a step needs feature level 12 (see drmqctl nodes)");
-                return;
-        }
         if (!group_route(r, &q->partition_id, 1, handle_step_approve, &s) || !check_held(r, s, q))
                 return;
         a = new0(struct approval, 1);

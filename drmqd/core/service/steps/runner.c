@@ -519,7 +519,7 @@ void attempt_finish(struct attempt *x, const char *result, uint64_t keep_ms, con
                              source->topic->name);
                 return;
         }
-        policy_prepare_expiry(b, s);
+        policy_prepare_expiry(s);
         time_ms = shard_append_time_ms(s);
         p = proposal_new(ENTRY_PRODUCE, 1u + !!result + !!next);
         r = p && (text || !next) ? 0 : -ENOMEM;
@@ -751,9 +751,7 @@ static void review_steps(struct step_runner *y) {
 }
 
 static bool is_working(const struct step_runner *y) {
-        return y->term != 0 && y->broker->stage == BROKER_SERVING && shard_is_writable(y->shard) &&
-               broker_metadata_state(y->broker)->cluster.feature_level >=
-                       FEATURE_LEVEL_LEADER_STEPS;
+        return y->term != 0 && y->broker->stage == BROKER_SERVING && shard_is_writable(y->shard);
 }
 
 static bool needs_survey(const struct step_runner *y) {

@@ -27,7 +27,7 @@ static void fail_no_memory(struct attempt *x) {
         attempt_fail(x, TROUBLE_PASSING, "the leader is out of memory");
 }
 
-/* Gateways make the same keys. */
+/* Gateways that ran steps made the same keys, which a shard may still have. */
 static char *
 key_of(const struct attempt *x, const char *kind, size_t number, char key[static STEP_KEY_SIZE]) {
         (void) snprintf(key,

@@ -267,9 +267,7 @@ static struct run_text describe_run(const struct lease *l, struct run_record *r)
         const struct run_report report = find_report(&gs->history, l, r->offset);
         const struct job_run *run = job_run_find(&gs->ids, g->partition->id, r->offset, g->name);
         const struct job_record *job = job_record_named(&gs->ids, g->partition->id, r->offset);
-        const struct failure *f = RUN_FAILURES >> r->end & 1 && !gs->failures.are_notes
-                                          ? failures_find(g, r->offset)
-                                          : NULL;
+        const struct failure *f = RUN_FAILURES >> r->end & 1 ? failures_find(g, r->offset) : NULL;
 
         r->first_offset = run ? run->first : r->offset;
         r->attempt = (uint64_t) l->n_failures + 1;

@@ -393,8 +393,8 @@ void job_ids_on_settled(const struct lease *l, uint64_t first, uint64_t last, un
 
 /* ---- Operations ---- */
 
-void job_write_rules(struct byte_writer *w, const struct job_ids *x, uint32_t feature_level) {
-        if (feature_level < FEATURE_LEVEL_JOB_RULES || x->has_rules)
+void job_write_rules(struct byte_writer *w, const struct job_ids *x) {
+        if (x->has_rules)
                 return;
         byte_writer_uleb(w, 0);
         byte_writer_u8(w, GROUP_OP_JOB_RULES);

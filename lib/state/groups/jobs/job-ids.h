@@ -148,8 +148,8 @@ job_last_offset(const struct groups *gs, uint64_t partition_id, uint64_t offset,
 
 /* ---- Operations ---- */
 
-/* Writes GROUP_OP_JOB_RULES, if the cluster's @feature_level allows it and @x lacks it. It precedes new records. */
-void job_write_rules(struct byte_writer *w, const struct job_ids *x, uint32_t feature_level);
+/* Writes GROUP_OP_JOB_RULES, if @x lacks it. It precedes new records. */
+void job_write_rules(struct byte_writer *w, const struct job_ids *x);
 /* Writes GROUP_OP_JOB_RECORDS for a job that the same entry appends. @task is not terminated. */
 void job_write_id(struct byte_writer *w,
                   uint64_t partition_id,

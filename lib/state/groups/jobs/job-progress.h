@@ -2,8 +2,7 @@
 #pragma once
 
 /*
- * The progress that a worker reports when it extends a held lease. It ends with the lease. Below
- * FEATURE_LEVEL_PROGRESS it is not logged, so only the leader has it.
+ * The progress that a worker reports when it extends a held lease. It ends with the lease.
  */
 
 #include "state/operation.h"

@@ -89,29 +89,14 @@ void failures_drop(struct group *g, uint64_t first, uint64_t last) {
                 record_free(fs, f);
 }
 
-void failures_note(struct group *g, uint64_t offset, uint32_t delivery, const struct failure *f) {
-        struct failures *fs = &g->groups->failures;
-
-        if (fs->n_bytes > 0 && !fs->are_notes) /* I3 */
-                return;
-        fs->are_notes = true;
-        (void) record_add(g, offset, delivery, f);
-}
-
 int failures_set(struct group *g, uint64_t offset, uint32_t delivery, const struct failure *f) {
-        struct failures *fs = &g->groups->failures;
-
-        if (fs->are_notes) /* I3 */
-                failures_clear(fs);
-        fs->are_notes = false;
         return record_add(g, offset, delivery, f);
 }
 
 /* ---- Lookups ---- */
 
 uint64_t failures_next(const struct group *g, uint64_t offset) {
-        const struct stored *f =
-                g->groups->failures.are_notes ? NULL : record_first(g, offset, UINT64_MAX);
+        const struct stored *f = record_first(g, offset, UINT64_MAX);
 
         return f ? f->key.offset : UINT64_MAX;
 }
@@ -184,9 +169,6 @@ int failures_apply(struct state *s, struct operation *op) {
         if (code != GROUP_OP_SETTLE && code != GROUP_OP_LEAVE)
                 return -EBADMSG;
 
-        if (fs->are_notes) /* I3 */
-                failures_clear(fs);
-        fs->are_notes = false;
         fs->reports = reports;
         fs->n_reports = op->n;
         r = operation_replay(s, ENTRY_GROUP, op->rest);
@@ -196,14 +178,8 @@ int failures_apply(struct state *s, struct operation *op) {
 
 int failures_on_failed(struct group *g, uint64_t first, uint64_t last, uint32_t delivery) {
         struct failures *fs = &g->groups->failures;
-        struct stored *f;
 
-        /* I1. A note about this delivery was made before the operation was logged. */
-        for (uint64_t at = first; (f = record_first(g, at, last));) {
-                at = f->key.offset + 1;
-                if (!fs->are_notes || f->delivery != delivery)
-                        record_free(fs, f);
-        }
+        failures_drop(g, first, last); /* I1 */
 
         /* An operation fails its messages in ascending order. */
         for (; fs->n_reports > 0; fs->n_reports--) {
@@ -226,7 +202,7 @@ int failures_on_failed(struct group *g, uint64_t first, uint64_t last, uint32_t 
 /* ---- The checkpoint section ---- */
 
 bool failures_are_used(const struct state *s) {
-        return s->groups.failures.n_bytes > 0 && !s->groups.failures.are_notes;
+        return s->groups.failures.n_bytes > 0;
 }
 
 void failures_encode(const struct state *s, struct byte_writer *w) {

@@ -10,8 +10,6 @@
  *
  *  I1  Only an unfinished message has a failure, and it describes the last failed attempt.
  *  I2  n_bytes <= FAILURES_BYTES_MAX. The oldest failures are removed first.
- *  I3  Below FEATURE_LEVEL_FAILURES, the leader keeps the reports for dead letters in memory only. Such notes
- *      and replicated failures never exist together.
  *
  * The operation holds the number of reports and, for each in ascending order:
  *     first offset, number of offsets less one, kind (1 byte), exit status, text
@@ -54,7 +52,6 @@ struct failures {
         struct list by_age;
         uint64_t n_bytes;
         uint64_t n_evicted;         /* because of I2; in no checkpoint */
-        bool are_notes;             /* I3 */
         struct byte_reader reports; /* the unused ones of the operation that is being applied */
         uint64_t n_reports;
 };
@@ -70,8 +67,6 @@ char *failures_text(const struct group *g, uint64_t offset, char dest[static FAI
 
 /* Writes GROUP_OP_FAILURES. The caller then writes the operation that it describes. */
 void failures_write(struct byte_writer *w, const struct failure_report *reports, size_t n);
-/* I3: notes the failure of a message that is leased under @delivery. It does nothing without memory. */
-void failures_note(struct group *g, uint64_t offset, uint32_t delivery, const struct failure *f);
 
 /* ---- For group.c ---- */
 

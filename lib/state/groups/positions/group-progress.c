@@ -254,19 +254,6 @@ bool group_progress_is_valid(const uint8_t *p, size_t n) {
         return !b.failed;
 }
 
-size_t group_progress_size_without_snoozes(const uint8_t *p, size_t n) {
-        struct byte_reader b;
-        struct range r = {};
-        size_t n_left;
-
-        byte_reader_init(&b, p, n);
-        (void) take_head(&b, &(struct group){});
-        do
-                n_left = byte_reader_left(&b);
-        while (take_range(&b, &r) && r.kind < RANGE_SNOOZES);
-        return n - n_left;
-}
-
 /* ---- Applying ---- */
 
 static struct offsets *pending_of(const struct group *g) {

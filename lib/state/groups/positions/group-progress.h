@@ -23,7 +23,5 @@ bool group_progress_encode(struct group *g, struct byte_writer *w);
 /* Allocates nothing, so every replica has the same result. */
 bool group_progress_equals(struct group *g, const uint8_t *p, size_t n);
 bool group_progress_is_valid(const uint8_t *p, size_t n);
-/* Returns the size without the records of snoozes, which come last and need FEATURE_LEVEL_SNOOZES. */
-size_t group_progress_size_without_snoozes(const uint8_t *p, size_t n);
 /* Takes a group that has just been reset, and a valid progress. Return: 0; -ENOMEM. */
 int group_progress_apply(struct group *g, const uint8_t *p, size_t n);

@@ -33,9 +33,8 @@ struct queue_rules queue_rules_of(const struct state *metadata, const struct top
                                  ? (uint32_t) tries
                                  : QUEUE_TRIES_UNLIMITED,
                 .is_fifo = queue_name_is_fifo(t->name),
-                .is_exact = metadata->cluster.feature_level >= FEATURE_LEVEL_EXACT_QUEUES,
-                .is_prompt = queue_name_is_fifo(t->name) &&
-                             metadata->cluster.feature_level >= FEATURE_LEVEL_PROMPT_QUEUES,
+                .is_exact = true,
+                .is_prompt = queue_name_is_fifo(t->name),
         };
 }
 

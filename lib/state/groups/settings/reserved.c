@@ -5,14 +5,11 @@
 #include "state/groups/jobs/steps.h"
 #include "state/operation.h"
 
-bool topic_declared_group(const struct state *metadata,
-                          const struct topic *t,
-                          char ret[static TOPIC_NAME_MAX + 1]) {
+bool topic_declared_group(const struct topic *t, char ret[static TOPIC_NAME_MAX + 1]) {
         const char *text = t->policy.configs;
 
         /* The attributes of an SQS queue decide whether its group exists. */
         return queue_config_string(text, DECLARED_GROUP, ret, TOPIC_NAME_MAX + 1) &&
-               metadata->cluster.feature_level >= FEATURE_LEVEL_DECLARED_GROUPS &&
                group_name_is_valid(ret) &&
                (!streq(ret, QUEUE_GROUP) || queue_state_of(text) == QUEUE_UNMARKED);
 }
@@ -22,9 +19,7 @@ topic_declaring(const struct state *metadata, uint64_t partition_id, const char 
         const struct topic_partition *tp = state_topic_partition(metadata, partition_id);
         char name[TOPIC_NAME_MAX + 1];
 
-        return tp && topic_declared_group(metadata, tp->topic, name) && streq(name, group)
-                       ? tp->topic
-                       : NULL;
+        return tp && topic_declared_group(tp->topic, name) && streq(name, group) ? tp->topic : NULL;
 }
 
 bool groups_have_joined(const struct groups *gs, uint64_t partition_id, const char *name) {

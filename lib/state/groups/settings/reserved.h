@@ -18,10 +18,8 @@
 #include "base/text/parse.h"
 #include "state/state.h"
 
-/* Copies the name of the declared group. Returns false if there is none, or if the feature level is too low. */
-bool topic_declared_group(const struct state *metadata,
-                          const struct topic *t,
-                          char ret[static TOPIC_NAME_MAX + 1]);
+/* Copies the name of the declared group. Returns false if there is none. */
+bool topic_declared_group(const struct topic *t, char ret[static TOPIC_NAME_MAX + 1]);
 /* Returns the partition's topic if it declares @group, and otherwise NULL. */
 const struct topic *
 topic_declaring(const struct state *metadata, uint64_t partition_id, const char *group);
