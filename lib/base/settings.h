@@ -41,7 +41,6 @@ struct setting_def {
         /* The value 0 always means "not set". For topics, only drmqctl enforces the minimum, because the
          * other interfaces have always accepted 1. */
         uint64_t min, max;
-        uint32_t feature_level;
         unsigned flags;
         const char *name; /* of the option. A group setting is also stored under it. */
         const char *json, *kafka, *sqs; /* NULL: none. Every topic setting has a Kafka config. */
