@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck disable=SC2154,SC2016 # the loaded files set the variables; the workers' shells expand the commands
 #
-# Native clients while partitions move to new shards. tests/upgrade/moves.bats has the released ones.
+# Native clients while partitions move to new shards.
 
 load ../gateway/gateway
 load ../lib/moves

@@ -160,11 +160,8 @@ struct conn {
         bool knows_host_denies; /* there were some when it logged in */
 
         /* front/relay.h */
-        bool follows_moves; /* it finds a partition even if the old shard has no leader */
         uint64_t
                 known_shard; /* the highest that existed when it connected, or that it was notified of */
-        uint64_t old_shard,
-                new_shard; /* it uses the former for a partition of the latter; 0: it does not */
 };
 
 int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret);

@@ -199,7 +199,7 @@ static int conn_greet(struct conn *c) {
                 return r;
 
         c->is_greeted = true;
-        relay_on_greeting(c, /* follows_moves= */ greeting[5] >= PROTOCOL_VERSION_FOLLOWS);
+        relay_on_greeting(c);
         if (frame_queue_bytes(&c->out, reply, sizeof(reply)) < 0)
                 return -ENOMEM;
         return r < 0 ? r : 1;

@@ -69,7 +69,7 @@ static bool is_silent(const struct relay *x) {
                        DRMQ__PROTO__ACKS__ACKS_NONE;
 }
 
-/* Lets a client that can follow a split find out about it. Others ignore the frame. */
+/* Lets a client find out about a split. */
 static void notify(struct conn *c) {
         struct relay_client *client = c->front;
 
@@ -95,20 +95,10 @@ static void on_notice_timer(struct io_timer *t, void *userdata) {
         broker_settle(b);
 }
 
-void relay_on_greeting(struct conn *c, bool follows_moves) {
+void relay_on_greeting(struct conn *c) {
         const struct map_node *last = map_last(&broker_metadata_state(c->broker)->cluster.shards);
 
-        c->follows_moves = follows_moves;
         c->known_shard = last ? CONTAINER_OF(last, struct cluster_shard, by_number)->number : 0;
-}
-
-/* Version 0.6.0 responds to a notice with an empty request for metadata, and then leaves the old shard. */
-static void note_response_to_notice(const struct request *r) {
-        const struct relay_client *client = r->conn->front;
-
-        if (client && r->type == FRAME_METADATA && r->frame.header.size == 0 &&
-            io_now(r->broker->io) < client->notice_usec)
-                r->conn->old_shard = 0;
 }
 
 void relay_answer(struct relay *x,
@@ -415,10 +405,10 @@ static int part_get(struct relay *x, uint64_t shard) {
 }
 
 struct plan {
-        bool was_here;                 /* a partition has left a shard that this node leads */
-        bool is_in_transit;            /* such a partition */
-        bool is_elsewhere;             /* another node serves such a partition */
-        uint64_t old_shard, new_shard; /* of the one that has moved last */
+        bool was_here;      /* a partition has left a shard that this node leads */
+        bool is_in_transit; /* such a partition */
+        bool is_elsewhere;  /* another node serves such a partition */
+        uint64_t new_shard; /* of the one that has moved last */
 };
 
 /* Whether the client has located its request by the first row, and a split has put this row on another shard. */
@@ -450,10 +440,8 @@ static int plan_partition(struct relay *x, uint64_t id, struct plan *plan) {
         plan->was_here |= has_left;
         plan->is_in_transit |= has_left && is_in_transit(b, id, shard);
         plan->is_elsewhere |= has_left && !is_served;
-        if (old_shard != 0 && shard > MAX(old_shard, plan->new_shard)) {
-                plan->old_shard = old_shard;
+        if (old_shard != 0 && shard > MAX(old_shard, plan->new_shard))
                 plan->new_shard = shard;
-        }
         if (shard == 0)
                 return 0;
         return part_get(x,
@@ -544,16 +532,11 @@ static void relay_serve_here(struct relay *x) {
 
 /* While one node leads both shards, its requests do not show whether a client knows of the split. So a client that
  * was connected before is taken not to know, and is notified once. */
-static void note_old_shard(const struct relay *x, const struct plan *plan) {
+static void notify_of_split(const struct relay *x, const struct plan *plan) {
         struct conn *c = x->request->conn;
         struct relay_client *client = c->front;
-        const bool is_news = plan->new_shard > c->known_shard;
 
-        if (plan->new_shard != 0 && (is_news || plan->is_elsewhere) && !c->follows_moves) {
-                c->old_shard = plan->old_shard;
-                c->new_shard = plan->new_shard;
-        }
-        if (!is_news || is_silent(x))
+        if (plan->new_shard <= c->known_shard || is_silent(x))
                 return;
         c->known_shard = plan->new_shard;
         client->notice_timer.on_timer = on_notice_timer;
@@ -572,7 +555,7 @@ static void relay_begin(struct relay *x) {
                 relay_fail_no_memory(x);
                 return;
         }
-        note_old_shard(x, &plan);
+        notify_of_split(x, &plan);
         if (plan.is_in_transit && now < usec_add(x->held_usec = x->held_usec ?: now, HOLD_USEC)) {
                 request_hold_conn(r); /* I2 */
                 x->on_done = relay_begin;
@@ -583,7 +566,7 @@ static void relay_begin(struct relay *x) {
                         r,
                         DRMQ_ERROR_ACROSS_SHARDS,
                         "An atomic request may not span shards, and a split has separated these partitions; "
-                        "use a transaction, or libdrmq 0.6.0 or later");
+                        "use a transaction");
         } else if (!is_relayed(x, &plan))
                 relay_serve_here(x);
         else if (r->type == FRAME_PRODUCE_ONCE && needs_home(x, &plan))
@@ -615,7 +598,6 @@ bool relay_takes(struct request *r) {
 
         if (!r->conn || !r->conn->protocol->is_relayed)
                 return false;
-        note_response_to_notice(r);
         if (!type || r->broker->stage != BROKER_SERVING || !has_split_shards(r->broker))
                 return false;
         if (!r->conn->front)

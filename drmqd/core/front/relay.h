@@ -3,10 +3,9 @@
 
 /*
  * Serves native clients that do not know of a split. Such a client sends a partition's requests to the leader of the
- * shard that had it before, together with those of the partitions that stayed. A libdrmq before version 0.6.0 does so
- * for as long as it runs, and a receipt names the old shard until it is used. Since version 0.7.0, a client asks
- * another node if the old shard has no leader (FRAME_LOCATE). Older ones depend on that shard, which conn.old_shard
- * records for "drmqctl node ok-to-stop".
+ * shard that had it before, together with those of the partitions that stayed. It does so until it is notified, and a
+ * receipt names the old shard until it is used. If the old shard has no leader, the client asks another node
+ * (FRAME_LOCATE).
  *
  * That leader divides the request into one part for each shard, sends each part to its shard's leader, and merges the
  * responses. On another node, a guest connection stands for the client, so handlers see an ordinary client.
@@ -21,7 +20,7 @@
 
 /* Takes a permitted request if it has to be relayed. */
 bool relay_takes(struct request *r);
-void relay_on_greeting(struct conn *c, bool follows_moves);
+void relay_on_greeting(struct conn *c);
 /* For conn_protocol.on_free. */
 void relay_on_conn_free(struct conn *c);
 

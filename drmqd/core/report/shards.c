@@ -13,22 +13,17 @@
 #include "proto/stop.h"
 #include "state/cluster/shortfall.h"
 
-#define STALE_CLIENTS_MAX 5u
-
 /* A shard as it is answered, and what that points to. */
 struct shard_view {
         Drmq__Proto__ShardView m;
         Drmq__Proto__ShardMember *members, **member_pointers; /* mem_free() */
         Drmq__Proto__CauseCount causes[VITALS_CAUSES], *cause_pointers[VITALS_CAUSES];
         uint64_t nodes[SHARD_REPLICAS_MAX];
-        char *stale_clients[STALE_CLIENTS_MAX]; /* mem_free() */
 };
 
 static void view_done(struct shard_view *v) {
         mem_free(v->members);
         mem_free(v->member_pointers);
-        for (size_t i = 0; i < v->m.n_stale_client; i++)
-                mem_free(v->stale_clients[i]);
 }
 
 /* What shard 0 wants of it. */
@@ -201,34 +196,6 @@ int shards_visit_led(const struct broker *b,
         return 0;
 }
 
-/* Counts the clients that would lose a topic with enough replicas if its old shard stopped (front/relay.h). */
-static void fill_stale_clients(const struct request *r, struct shard_view *views, size_t n) {
-        const struct cluster *cluster = &broker_metadata_state(r->broker)->cluster;
-
-        LIST_FOREACH(&r->broker->conns, c, struct conn, link) {
-                const struct cluster_shard *now =
-                        c->old_shard != 0 ? cluster_shard(cluster, c->new_shard) : NULL;
-                struct shard_view *v = views;
-                char *name;
-
-                if (!now || c->is_closing || MAX(now->n_replicas, now->n_nodes) < STOP_REPLICAS_MIN)
-                        continue;
-                while (v < views + n && v->m.shard != c->old_shard)
-                        v++;
-                if (v == views + n || v->m.n_stale_clients++ >= STALE_CLIENTS_MAX || !r->conn ||
-                    conn_grants(r->conn).role != ROLE_ADMIN)
-                        continue;
-                name = mem_asprintf("%s%s%s at %s",
-                                    c->client_name,
-                                    c->client_name[0] ? " of " : "",
-                                    c->principal.name,
-                                    conn_address(c));
-                v->m.stale_client = v->stale_clients;
-                if (name)
-                        v->stale_clients[v->m.n_stale_client++] = name;
-        }
-}
-
 void handle_shards(struct request *r) {
         struct broker *b = r->broker;
         const struct cluster *c = &broker_metadata_state(b)->cluster;
@@ -253,8 +220,6 @@ void handle_shards(struct request *r) {
                               placement_is_vacant(broker_metadata_state(b), n);
                 pointers[answer.n_shard++] = m;
         }
-        if (k >= 0)
-                fill_stale_clients(r, views, answer.n_shard);
         if (q->problems) {
                 broker_problems_to_merge(b, &problems);
                 answer.problems = problems_encode(&problems);

@@ -187,31 +187,6 @@ check_access(const struct inquiry *x, const uint64_t *nodes, size_t n, struct pr
                         without_gateway);
 }
 
-/* @view: of a shard that would stop. The list holds one problem for each node and shard, so the lines are numbered
- * in place of a node. */
-static void check_stale_clients(const Drmq__Proto__ShardView *view, struct problem_list *l) {
-        problem_add(l,
-                    PROBLEM_NODE_CRITICAL,
-                    1,
-                    view->shard,
-                    "Without shard %" PRIu64 ", %" PRIu32
-                    " %s before version 0.7.0 would not find the partitions that have left it. "
-                    "Restart %s, or first run \"drmqctl node drain %" PRIu64 "\"",
-                    view->shard,
-                    view->n_stale_clients,
-                    plural(view->n_stale_clients, "client", "clients"),
-                    plural(view->n_stale_clients, "that client", "those clients"),
-                    view->leader_node_id);
-        for (size_t i = 0; i < view->n_stale_client; i++)
-                problem_add(l,
-                            PROBLEM_NODE_CRITICAL,
-                            2 + i,
-                            view->shard,
-                            "Shard %" PRIu64 " is needed by %s",
-                            view->shard,
-                            view->stale_client[i]);
-}
-
 int client_check_stop(drmq_client *c, const struct stop_request *q, struct problem_list *l) {
         _cleanup_(message_freep) Drmq__Proto__MetadataResponse *topics = NULL;
         _cleanup_(inquiry_done) struct inquiry x = { .client = c };
@@ -243,9 +218,6 @@ int client_check_stop(drmq_client *c, const struct stop_request *q, struct probl
                 const bool has_few = shard_has_few_replicas(&x.census, view);
                 char why[STOP_WHY_MAX] = "no leader responds", names[NAMES_MAX];
 
-                if (leader && leader->n_stale_clients > 0 &&
-                    !shard_can_lose(&rules, leader, nodes, (size_t) n, why))
-                        check_stale_clients(leader, l);
                 if (view->is_spare || (has_few && q->ignores_few_replicas) ||
                     (leader ? shard_can_lose(&rules, leader, nodes, (size_t) n, why)
                             : !is_affected(view, nodes, (size_t) n)))
