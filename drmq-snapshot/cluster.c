@@ -55,8 +55,7 @@ static void cluster_source_free(struct snapshot_source *s) {
 
 /* Keeps the errors that are about the connection or the client. */
 static int cluster_error(int r) {
-        return r == -ECANCELED || r == -EOPNOTSUPP || r == -ENOTCONN ||
-                               exit_code_of(r) == EXIT_NOT_PERMITTED
+        return r == -ECANCELED || r == -ENOTCONN || exit_code_of(r) == EXIT_NOT_PERMITTED
                        ? r
                        : -EREMOTE;
 }
@@ -165,23 +164,13 @@ static int merge(struct cluster_source *c, const char *name) {
 static int create_parts(struct cluster_source *c) {
         const struct snapshot_place *places;
         size_t n;
-        bool is_one_moment;
-        int r = client_backup_create(c->client, &places, &n, &is_one_moment);
+        int r = client_backup_create(c->client, &places, &n);
 
         if (r == -ECANCELED)
                 return log_error_errno(
                         r, "Interrupted; the nodes will delete their snapshots automatically");
-        if (r == -EOPNOTSUPP)
-                return log_error_errno(
-                        r,
-                        "A backup of the whole cluster needs feature level %u. Until all nodes are upgraded, back up each node",
-                        FEATURE_LEVEL_BACKUP);
         if (r < 0)
                 return connect_error(c->client, r, "Cannot back up the cluster");
-        if (!is_one_moment)
-                log_warning(
-                        "Below feature level %u, the shards are saved at slightly different times, so the backup can have a write and lack an earlier one",
-                        FEATURE_LEVEL_BACKUP_MOMENT);
 
         c->parts = new0(struct part, n);
         if (!c->parts)

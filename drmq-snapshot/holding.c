@@ -163,8 +163,6 @@ static int report_omitted_shards(drmq_client *c, const struct manifest *contents
         int r;
 
         r = drmq_shards(c, &views, &n, &node_id);
-        if (r == -EOPNOTSUPP)
-                return 0; /* one from before there were clusters */
         if (r < 0)
                 return connect_error(c, r, "Cannot list the shards");
         r = 0;

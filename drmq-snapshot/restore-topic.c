@@ -140,8 +140,7 @@ static int find_work(drmq_client *backup, const char *queue, struct work *w) {
                 w->is_unfinished |= groups[i].n_left > 0 &&
                                     companion_is_for_work(groups[i].topic) &&
                                     companion_rename(groups[i].topic, queue, queue, name);
-        r = r < 0 ? r : client_list_batches(backup, queue, on_batch, w);
-        return r == -EOPNOTSUPP ? 0 : r;
+        return r < 0 ? r : client_list_batches(backup, queue, on_batch, w);
 }
 
 /* Return: 0; EXIT_PARTLY, logged. */

@@ -306,9 +306,9 @@ int rotate_run(char **args, _unused_ size_t n_args, void *userdata) {
 
         t.to = unverified;
         status = create_archive(&t, CREATE_UNVERIFIED);
-        if (t.is_cluster && (status == -EOPNOTSUPP || status == -EREMOTE)) { /* I6 */
+        if (t.is_cluster && status == -EREMOTE) { /* I6 */
                 log_warning("Backing up only the shards of this node instead");
-                substitute = status == -EOPNOTSUPP ? EXIT_PARTLY : EXIT_FAILED;
+                substitute = EXIT_FAILED;
                 t.is_cluster = false;
                 status = create_archive(&t, CREATE_UNVERIFIED);
         }

@@ -58,7 +58,7 @@ enum create_mode {
         CREATE_QUIETLY,
         CREATE_UNVERIFIED, /* also quiet; the caller verifies the archive and its cold data */
 };
-/* With --cluster, -EOPNOTSUPP means that the cluster is too old, and -EREMOTE that it cannot be backed up now. */
+/* With --cluster, -EREMOTE means that the cluster cannot be backed up now. */
 int create_archive(const struct tool *t, enum create_mode mode);
 int verify_archive(const char *file, const struct tool *t, struct verified *ret);
 int show_verified(const char *file, const struct verified *v, enum output_form form);

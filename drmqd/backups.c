@@ -10,8 +10,8 @@
 
 /* "systemctl enable" creates this link. A timer that is enabled but stopped therefore becomes overdue. Returns the time
  * from which a success is expected, or 0 if the timer is not enabled. */
-static int64_t timer_enabled_ms(const struct config *c, enum backup_task task, bool has_succeeded) {
-        struct stat link, unit;
+static int64_t timer_enabled_ms(const struct config *c, enum backup_task task) {
+        struct stat link;
         char path[PATH_MAX];
 
         (void) snprintf(path,
@@ -21,9 +21,6 @@ static int64_t timer_enabled_ms(const struct config *c, enum backup_task task, b
                         c->node_name);
         if (lstat(path, &link) < 0)
                 return 0;
-        /* The unit of an earlier version recorded nothing, so the time counts from its replacement. */
-        if (!has_succeeded && stat(path, &unit) >= 0)
-                link.st_mtime = MAX(link.st_mtime, unit.st_ctime);
         return MAX(link.st_mtime, (time_t) 1) * 1000;
 }
 
@@ -41,7 +38,7 @@ static void read_task(const struct config *c, enum backup_task task, struct back
                                 c->backup.status_dir,
                                 backup_task_types[task].name);
                 backup_status_read(stem, s);
-                since_ms = timer_enabled_ms(c, task, s->success_ms > 0);
+                since_ms = timer_enabled_ms(c, task);
         }
         /* An interval without a timer means that something else, such as cron, runs the task. */
         s->is_scheduled = since_ms > 0 || (interval_usec > 0 && task != BACKUP_S3);
@@ -59,7 +56,7 @@ const struct backup_status *backups_read(struct backups *b, const struct config 
         for (enum backup_task task = 0; task < _BACKUP_TASK_MAX; task++)
                 read_task(c, task, b->all + task);
         /* The interval then describes that timer, and asks for no local backups. */
-        if (b->all[BACKUP_S3].is_scheduled && timer_enabled_ms(c, BACKUP_LOCAL, true) == 0)
+        if (b->all[BACKUP_S3].is_scheduled && timer_enabled_ms(c, BACKUP_LOCAL) == 0)
                 b->all[BACKUP_LOCAL].is_scheduled = false;
         return b->all;
 }

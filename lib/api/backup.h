@@ -12,11 +12,8 @@ struct snapshot_place {
 };
 
 /* Creates temporary snapshots that together have each shard once. The result is valid until the client's next call.
- * Return: 0; -EOPNOTSUPP the node or the cluster's feature level is too old; another negative errno. */
-int client_backup_create(drmq_client *c,
-                         const struct snapshot_place **ret,
-                         size_t *ret_n,
-                         bool *ret_is_one_moment);
+ * Return: 0; a negative errno. */
+int client_backup_create(drmq_client *c, const struct snapshot_place **ret, size_t *ret_n);
 /* Like drmq_snapshot_read() and drmq_snapshot_delete(). */
 int client_snapshot_read(drmq_client *c,
                          struct snapshot_place place,

@@ -252,7 +252,6 @@ _public_ int drmq_snapshot_delete(drmq_client *c, const char *name) {
 
 struct parts {
         drmq_client *client;
-        bool is_one_moment;
         struct snapshot_place *all;
         size_t n;
 };
@@ -266,7 +265,6 @@ static int on_backup(int r, const ProtobufCMessage *answer, void *userdata) {
                 return r;
         if (m->n_node_id == 0)
                 return client_no_sense(p->client);
-        p->is_one_moment = m->is_one_moment;
         name = client_keep_string(p->client, m->name);
         p->all = client_keep(p->client, m->n_node_id * sizeof(*p->all));
         if (!name || !p->all)
@@ -276,10 +274,7 @@ static int on_backup(int r, const ProtobufCMessage *answer, void *userdata) {
         return 0;
 }
 
-int client_backup_create(drmq_client *c,
-                         const struct snapshot_place **ret,
-                         size_t *ret_n,
-                         bool *ret_is_one_moment) {
+int client_backup_create(drmq_client *c, const struct snapshot_place **ret, size_t *ret_n) {
         Drmq__Proto__BackupRequest m = DRMQ__PROTO__BACKUP_REQUEST__INIT;
         struct parts p = { .client = c };
         int r;
@@ -289,6 +284,5 @@ int client_backup_create(drmq_client *c,
         r = client_call(c, FRAME_BACKUP, &m, on_backup, &p);
         *ret = p.all;
         *ret_n = p.n;
-        *ret_is_one_moment = p.is_one_moment;
         return r;
 }

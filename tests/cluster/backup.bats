@@ -193,31 +193,6 @@ transact() { # NAME
         [ "$(drmq-recv scratch -e | xargs)" = 'y y y' ]
 }
 
-@test "below feature level 11, create fails, and the commands of the timers cover the node's shards" {
-        cluster_start 3 --set log.segment_size=1M --set cluster.feature_level=10
-        drmqctl topics create single --replicas 1
-        drmq-send single a
-        cluster_ask $(($(holder single) % 3 + 1))
-
-        run_timeout drmq-snapshot create --cluster --to none.tar
-        expect 1
-        says 'needs feature level 11'
-        prints_nothing find . -name 'none.tar*'
-        run_timeout drmq-snapshot rotate --cluster backups --status backup
-        expect 7
-        [ -e backup.ok ]
-        drmq-snapshot drill --cluster backups --json | jq -e '.missing_shards | length == 1'
-}
-
-@test "with a node of feature level 11, create warns that the backup is not one moment" {
-        cluster_start 3 --set log.segment_size=1M --set cluster.feature_level=11
-        drmq-send t a
-        run_timeout drmq-snapshot create --cluster --to old.tar
-        expect 0
-        says 'saved at slightly different times'
-        drmq-snapshot verify old.tar
-}
-
 @test "an archive has a writer's messages to two shards up to one moment, and no segment is closed for it" {
         count() { drmq-recv "$@" -e | wc -l; }
         segments() { find "$cluster" -name '*.log' -path '*/shard-*' -not -path '*/snapshots/*' -not -path '*/incoming/*' | sort; }

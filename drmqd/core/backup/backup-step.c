@@ -223,6 +223,5 @@ void handle_backup_step(struct request *r) {
         else if (q->step == BACKUP_STEP(FINISH))
                 finish(r, p, q->n_shard > 0 ? name : NULL);
         else if (!request_await_metadata(r, handle_backup_step)) /* to know which shards are made */
-                snapshot_part_take(
-                        r, name, q->shard, q->n_shard, q->hold_usec > 0, handle_backup_step);
+                snapshot_part_take(r, name, q->shard, q->n_shard, handle_backup_step);
 }

@@ -20,7 +20,7 @@
 /* The response to FINISH waits for a background job. */
 #define CALL_USEC (5 * USEC_PER_MINUTE)
 
-enum phase { PAUSING, HOLDING, TAKING, TAKING_LAST, FINISHING };
+enum phase { PAUSING, HOLDING, TAKING, FINISHING };
 
 struct backup_node {
         struct backup *backup;
@@ -45,7 +45,7 @@ struct backup {
         enum phase phase;
         usec_t begun_usec, pause_usec;
         usec_t held_usec;      /* when the hold began */
-        usec_t hold_usec;      /* its limit; 0: the feature level allows none */
+        usec_t hold_usec;      /* its limit */
         struct io_timer timer; /* always set, so that moving it cannot fail */
         enum drmq_error error; /* the first one */
         char text[400];
@@ -221,7 +221,7 @@ static void backup_end(struct backup *x) {
         }
         response.name = (char *) backup_part_name(x->attempt, name);
         response.node_id = nodes;
-        response.is_one_moment = x->hold_usec > 0;
+        response.is_one_moment = true; /* drmq-snapshot 0.10.0 warns without it */
         if (x->error != DRMQ_ERROR_NONE)
                 request_fail(x->request, x->error, "%s", x->text);
         else
@@ -284,9 +284,6 @@ static bool takes_part(const struct backup_node *m) {
 }
 
 static void enter(struct backup *x, enum phase phase) {
-        /* Without a hold, shard 0 must be newer than the others. */
-        const struct backup_node *last = x->hold_usec > 0 ? NULL : x->shards[SHARD_METADATA].source;
-
         x->phase = phase;
         if (phase == HOLDING)
                 x->held_usec = io_now(x->broker->io);
@@ -295,7 +292,7 @@ static void enter(struct backup *x, enum phase phase) {
                         ask(m, takes_part(m) ? BACKUP_STEP(FINISH) : BACKUP_STEP(CANCEL));
                 else if (phase == HOLDING && takes_part(m))
                         ask(m, BACKUP_STEP(HOLD));
-                else if (phase != HOLDING && m->has_part && (m == last) == (phase == TAKING_LAST))
+                else if (phase == TAKING && m->has_part)
                         ask(m, BACKUP_STEP(TAKE));
 }
 
@@ -328,10 +325,10 @@ static bool advance(struct backup *x) {
                                 ask(m, BACKUP_STEP(HOLD));
         if (x->phase == PAUSING && is_paused(x, age_usec) && x->error == DRMQ_ERROR_NONE) {
                 assign_parts(x);
-                enter(x, x->hold_usec > 0 ? HOLDING : TAKING);
+                enter(x, HOLDING);
         }
         if (x->phase != PAUSING && (x->phase != FINISHING || x->error != DRMQ_ERROR_NONE)) {
-                if (x->hold_usec > 0 && usec_sub(now, x->held_usec) >= x->hold_usec)
+                if (usec_sub(now, x->held_usec) >= x->hold_usec)
                         time_out_hold(x);
                 if (age_usec >= x->pause_usec)
                         time_out(x, "Saving the logs");
@@ -342,14 +339,12 @@ static bool advance(struct backup *x) {
                         if (!need_made_shards(x)) /* I4 */
                                 fail(x, DRMQ_ERROR_BUSY, "A shard came into use during the backup");
                         return true;
-                } else if (x->phase == TAKING_LAST) {
+                } else if (x->phase == TAKING) {
                         s->pause_usec = MIN(2 * age_usec, BACKUP_PAUSE_USEC_MAX);
-                        s->hold_usec = x->hold_usec > 0 ? MIN(2 * usec_sub(now, x->held_usec),
-                                                              BACKUP_HOLD_USEC_MAX)
-                                                        : 0;
+                        s->hold_usec = MIN(2 * usec_sub(now, x->held_usec), BACKUP_HOLD_USEC_MAX);
                         enter(x, FINISHING);
                 } else
-                        enter(x, x->phase == HOLDING ? TAKING : TAKING_LAST);
+                        enter(x, TAKING);
         return x->error != DRMQ_ERROR_NONE;
 }
 
@@ -380,8 +375,7 @@ static int backup_begin(struct request *r, const struct cluster *c) {
         x->request = r;
         x->attempt = io_random_u64(b->io);
         x->begun_usec = io_now(b->io);
-        if (c->feature_level >= FEATURE_LEVEL_BACKUP_MOMENT)
-                x->hold_usec = MAX(b->snapshots->hold_usec, HOLD_USEC_MIN);
+        x->hold_usec = MAX(b->snapshots->hold_usec, HOLD_USEC_MIN);
         x->pause_usec = MAX(MAX(b->snapshots->pause_usec, PAUSE_USEC_MIN), 4 * x->hold_usec);
         x->shards[SHARD_METADATA].is_needed = true;
         (void) need_made_shards(x);
@@ -410,13 +404,6 @@ void handle_backup(struct request *r) {
         if (request_await_metadata(r, handle_backup) ||
             !request_unpack(r, &drmq__proto__backup_request__descriptor, (void **) &q))
                 return;
-        if (c->feature_level < FEATURE_LEVEL_BACKUP) {
-                request_fail(r,
-                             DRMQ_ERROR_UNKNOWN_TYPE,
-                             "The cluster is below feature level %u (see drmqctl nodes)",
-                             FEATURE_LEVEL_BACKUP);
-                return;
-        }
         if (s->backup || r->broker->stage != BROKER_SERVING) {
                 request_fail(r,
                              DRMQ_ERROR_BUSY,

@@ -13,9 +13,6 @@
  * While broker.is_paused_for_backup is set, a node ends no transaction, forwards no step of a chain, and divides no
  * shard. Other writes wait only from HOLD to FINISH, during which the backup itself does no disk I/O.
  *
- * Below FEATURE_LEVEL_BACKUP_MOMENT there is no HOLD, so I5 does not apply. TAKE then closes the logs' open segments,
- * and the node with shard 0 is last.
- *
  *  I1  No log is taken until each shard has a paused leader whose decided transactions and divisions are complete.
  *  I2  An attempt succeeds only if those leaders have kept their terms and their pauses until all logs were taken.
  *      The coordinator's clock plays no part in that.

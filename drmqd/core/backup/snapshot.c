@@ -19,7 +19,7 @@
  *  I7  While shards are being closed, the transactions that this node coordinates do not end, unless that
  *      takes long. Those of other nodes can be split, which a restore detects (offline/transactions.h).
  *      A part of a backup of the cluster relies on that backup's pause instead (backup.h).
- *  I8  If the leaders hold, no segment is closed, and I1 and I5 apply only to the entries so far: an open segment is
+ *  I8  For a part, no segment is closed, and I1 and I5 apply only to the entries so far: an open segment is
  *      linked as it is, and its later entries are not part of the snapshot.
  */
 #include "drmqd/core/backup/snapshot.h"
@@ -248,8 +248,7 @@ struct snapshot_making {
         char *making_dir;             /* "ROOT/incoming/snapshot-NAME" */
         char *to;                     /* "ROOT/snapshots/NAME" */
         bool has_home;
-        bool is_part;     /* of a backup of the cluster */
-        bool is_held;     /* I8 */
+        bool is_part;     /* of a backup of the cluster; I8 */
         bool is_unwanted; /* it is deleted as soon as it is made */
         /* ascending by number, and closed from the last on (I1); then as their files are listed */
         struct linked_shard *shards;
@@ -721,7 +720,7 @@ static int making_take_segments(struct snapshot_making *m, const struct shard *s
                 if (!g.is_closed && s->n_segments > 0 &&
                     g.first_index != s->segments[s->n_segments - 1].last_index + 1)
                         return -EBADMSG; /* a file between them is missing, or cannot be read */
-                if (!g.is_closed && m->is_held && take_open_segment(s, shard, &g) < 0)
+                if (!g.is_closed && m->is_part && take_open_segment(s, shard, &g) < 0)
                         return -EAGAIN;
                 if (g.is_closed || s->ends_open)
                         s->segments[s->n_segments++] = (struct linked_segment){
@@ -823,7 +822,7 @@ static void on_read(struct shard_read *read, int error) {
         m->has_all = error >= 0;
         if (!m->has_all)
                 making_end(m, error == -EIO ? error : -ESTALE);
-        else if (!m->is_part && (making_is_overtaken(m) || making_lacks_child(m)))
+        else if (making_is_overtaken(m) || making_lacks_child(m))
                 making_end(m, -ENODATA);
         else
                 making_go_on(m);
@@ -846,14 +845,13 @@ static void making_go_on(struct snapshot_making *m) {
                 linked->is_being_made = is_being_made(b, shard->number);
                 linked->is_vacant = !m->is_part && shard->raft && raft_leader(shard->raft) == 0 &&
                                     placement_is_vacant(broker_metadata_state(b), shard->number);
-                if (!m->has_all && !m->is_held && !linked->is_being_made && !linked->is_vacant) {
+                if (!m->has_all && !m->is_part && !linked->is_being_made && !linked->is_vacant) {
                         m->is_reading = true;
                         shard_read_barrier(shard, &m->read, on_read);
                         return;
                 }
-                if (broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ZEROES)
-                        shard_log_leave_zeroes(shard->log);
-                r = m->is_held ? 1 : shard_log_roll(shard->log);
+                shard_log_leave_zeroes(shard->log);
+                r = m->is_part ? 1 : shard_log_roll(shard->log);
                 if (r == 0) {
                         making_await_roll(m);
                         return;
@@ -1006,12 +1004,11 @@ void snapshot_part_take(struct request *r,
                         const char *name,
                         const uint64_t *shards,
                         size_t n,
-                        bool is_held,
                         void (*handler)(struct request *r)) {
         Drmq__Proto__SnapshotCreateRequest q = DRMQ__PROTO__SNAPSHOT_CREATE_REQUEST__INIT;
         struct snapshot_making *m;
 
-        if (is_held && await_made_shards(r, shards, n, handler))
+        if (await_made_shards(r, shards, n, handler))
                 return;
         q.name = (char *) name;
         q.is_temporary = true;
@@ -1019,7 +1016,6 @@ void snapshot_part_take(struct request *r,
         if (!m)
                 return;
         m->is_part = true;
-        m->is_held = is_held;
         if (n > m->n_shards) {
                 making_end(m, -ENODATA);
                 return;

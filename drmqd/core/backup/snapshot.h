@@ -61,13 +61,12 @@ struct snapshot *snapshot_find(struct snapshots *s, const char *name);
 void snapshot_reads_free_all(struct snapshots *s);
 
 /* A node's part of a backup of the cluster. The first two end @r, a FRAME_BACKUP_STEP: when the logs of @shards, which
- * ascend, are taken, and when the snapshot is complete. If @is_held, their leaders are not appending, and
+ * ascend, are taken, and when the snapshot is complete. Their leaders are not appending, and
  * @handler may be called to repeat the request after the replicas have caught up. */
 void snapshot_part_take(struct request *r,
                         const char *name,
                         const uint64_t *shards,
                         size_t n,
-                        bool is_held,
                         void (*handler)(struct request *r));
 void snapshot_part_await(struct request *r, const char *name);
 void snapshot_part_discard(struct snapshots *s, const char *name);

@@ -75,12 +75,11 @@ hang() {
         PATH=$PWD/bin:$PATH start_drmqd --set "backup.status_dir=$PWD/status"
         link=systemd/system/timers.target.wants/drmq-snapshot-drill@test-${BATS_FILE_TMPDIR//\//-}-d.timer
 
-        # The timer was enabled long ago, but its unit is new, as after an upgrade.
         touch unit
         ln -s "$PWD/unit" "$link"
-        touch -h -d '30 days ago' "$link"
         wait_until eval 'drmqctl metrics | grep -x "drmq_backup_scheduled{task=\"drill\"} 1"'
         has_problems ''
+        touch -h -d '30 days ago' "$link"
         touch -d '11 days ago' status/drill.ok
         wait_until has_problems 'the drill is overdue'
         rm "$link"

@@ -271,32 +271,26 @@ static uint64_t spare_bytes(struct broker_fixture *f, struct broker_client *c, c
         return n;
 }
 
-TEST(space_is_freed_later_once_every_version_in_use_knows_such_files) {
-        for (unsigned level = FEATURE_LEVEL_ZEROES - 1; level <= FEATURE_LEVEL_ZEROES; level++) {
-                struct broker_fixture f;
-                struct broker_client c;
-                uint64_t id;
+TEST(zeroed_space_is_freed_after_a_snapshot) {
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id;
 
-                broker_fixture_init(&f, 1);
-                f.config.feature_level = level;
-                f.config.segment_bytes = SEGMENT_BYTES_DEFAULT;
-                broker_fixture_start(&f);
-                broker_client_connect(&c, &f);
-                id = broker_client_topic(&c, "a", 1);
-                for (unsigned i = 0; i < 20; i++) /* steps of zeroing grow */
-                        (void) broker_client_produce(&c, id, 1, 500 * 1000);
-                ASSERT_EQ(snapshot_create(&c, "s", 1, false, NULL), DRMQ_ERROR_NONE);
-                if (level < FEATURE_LEVEL_ZEROES)
-                        ASSERT_EQ(spare_bytes(&f, &c, "s"), 0);
-                else
-                        ASSERT_GT(spare_bytes(&f, &c, "s"), 1 << 20);
+        broker_fixture_init(&f, 1);
+        f.config.segment_bytes = SEGMENT_BYTES_DEFAULT;
+        broker_fixture_start(&f);
+        broker_client_connect(&c, &f);
+        id = broker_client_topic(&c, "a", 1);
+        for (unsigned i = 0; i < 20; i++) /* steps of zeroing grow */
+                (void) broker_client_produce(&c, id, 1, 500 * 1000);
+        ASSERT_EQ(snapshot_create(&c, "s", 1, false, NULL), DRMQ_ERROR_NONE);
+        ASSERT_GT(spare_bytes(&f, &c, "s"), 1 << 20);
 
-                broker_fixture_run(&f, 2 * USEC_PER_SEC);
-                ASSERT_EQ(spare_bytes(&f, &c, "s"), 0);
-                broker_client_end(&c);
-                broker_fixture_stop(&f);
-                broker_fixture_done(&f);
-        }
+        broker_fixture_run(&f, 2 * USEC_PER_SEC);
+        ASSERT_EQ(spare_bytes(&f, &c, "s"), 0);
+        broker_client_end(&c);
+        broker_fixture_stop(&f);
+        broker_fixture_done(&f);
 }
 
 TEST(only_names_and_numbers_of_what_is_there_are_read) {

@@ -33,7 +33,6 @@ struct scene {
 
         struct sim_server *coordinator;
         uint64_t correlation, n_acked_before;
-        bool is_one_moment;
         unsigned n_torn; /* backups that have a write without the previous one */
 };
 
@@ -124,13 +123,12 @@ static void move_leader(struct scene *x, uint64_t shard) {
         broker_settle(s->broker);
 }
 
-/* Both partitions are on one shard. The last node offers no more than @feature_level, unless that is 0. */
-static void begin_unsplit(struct scene *x, uint64_t feature_level) {
+/* Both partitions are on one shard. */
+static void begin_unsplit(struct scene *x) {
         Drmq__Proto__BalanceChangeRequest pause = DRMQ__PROTO__BALANCE_CHANGE_REQUEST__INIT;
 
         *x = (struct scene){};
         cluster_fixture_init(&x->f, 1);
-        x->f.servers[CLUSTER_FIXTURE_NODES - 1].config.feature_level = feature_level;
         for (unsigned i = 0; i < CLUSTER_FIXTURE_NODES; i++)
                 sim_server_wipe(x->f.servers + i, MSEC(1));
         cluster_fixture_run(&x->f, MSEC(3000));
@@ -143,8 +141,8 @@ static void begin_unsplit(struct scene *x, uint64_t feature_level) {
 }
 
 /* The partitions are on two shards, which have different leaders. */
-static void begin(struct scene *x, uint64_t feature_level) {
-        begin_unsplit(x, feature_level);
+static void begin(struct scene *x) {
+        begin_unsplit(x);
         begin_split(x);
         for (unsigned i = 0; metadata(x)->cluster.splits.n_nodes > 0; i++) {
                 ASSERT_LT(i, 900);
@@ -273,7 +271,7 @@ static void check(struct scene *x, const struct broker_reply *r) {
                 restore_part(x, m->name, m->node_id[i], &n_sent, &n_acked);
         ASSERT_GE(n_acked, x->n_acked_before);
         x->n_torn += n_acked > n_sent || n_sent > n_acked + 1;
-        x->is_one_moment = m->is_one_moment;
+        ASSERT_TRUE(m->is_one_moment);
 }
 
 static enum drmq_error result(struct scene *x) {
@@ -318,7 +316,6 @@ static void ask_until_held(struct scene *x) {
 
 static void end_with_a_good_backup(struct scene *x) {
         back_up(x, leader(x, SHARD_FIRST));
-        ASSERT_TRUE(x->is_one_moment);
         ASSERT_EQ(x->n_torn, 0);
         end(x);
 }
@@ -326,7 +323,7 @@ static void end_with_a_good_backup(struct scene *x) {
 TEST(a_backup_has_no_acknowledgement_without_its_send) {
         struct scene x;
 
-        begin(&x, /* feature_level= */ 0);
+        begin(&x);
         back_up_from_each_node(&x);
         end_with_a_good_backup(&x);
 }
@@ -334,19 +331,9 @@ TEST(a_backup_has_no_acknowledgement_without_its_send) {
 TEST(the_worker_notices_a_leader_that_does_not_hold) {
         struct scene x;
 
-        begin(&x, /* feature_level= */ 0);
+        begin(&x);
         ASSERT_OK(bug_plant("backup-no-hold"));
         back_up_from_each_node(&x);
-        ASSERT_GT(x.n_torn, 0);
-        end(&x);
-}
-
-TEST(with_an_older_node_a_backup_works_and_does_not_claim_one_moment) {
-        struct scene x;
-
-        begin(&x, FEATURE_LEVEL_BACKUP_MOMENT - 1);
-        back_up_from_each_node(&x);
-        ASSERT_FALSE(x.is_one_moment);
         ASSERT_GT(x.n_torn, 0);
         end(&x);
 }
@@ -354,7 +341,7 @@ TEST(with_an_older_node_a_backup_works_and_does_not_claim_one_moment) {
 TEST(writers_do_not_wait_for_the_files_of_a_backup) {
         struct scene x;
 
-        begin(&x, /* feature_level= */ 0);
+        begin(&x);
         /* The slow lane also zeroes space for the log. The segment that follows a split starts with
          * only enough for about 500 jobs, so let it grow first. */
         finish_jobs(&x, 500);
@@ -371,7 +358,7 @@ TEST(writers_do_not_wait_for_the_files_of_a_backup) {
 TEST(backups_during_a_split_show_one_moment) {
         struct scene x;
 
-        begin_unsplit(&x, /* feature_level= */ 0);
+        begin_unsplit(&x);
         begin_split(&x);
         for (unsigned i = 0; metadata(&x)->cluster.splits.n_nodes > 0; i++) {
                 ASSERT_LT(i, 200);
@@ -387,7 +374,7 @@ TEST(backups_during_a_split_show_one_moment) {
 TEST(a_new_leader_does_not_hold_so_the_attempt_fails) {
         struct scene x;
 
-        begin(&x, /* feature_level= */ 0);
+        begin(&x);
         ask_until_held(&x);
         sim_server_pause(x.coordinator, MSEC(100));
         move_leader(&x, SHARD_FIRST);
@@ -398,7 +385,7 @@ TEST(a_new_leader_does_not_hold_so_the_attempt_fails) {
 TEST(a_hold_that_lapses_fails_the_attempt_and_the_next_one_gets_longer) {
         struct scene x;
 
-        begin(&x, /* feature_level= */ 0);
+        begin(&x);
         for (enum drmq_error expected = DRMQ_ERROR_BUSY;; expected = DRMQ_ERROR_NONE) {
                 ask_until_held(&x);
                 sim_server_pause(x.coordinator, MSEC(300));
@@ -413,7 +400,7 @@ TEST(a_hold_that_lapses_fails_the_attempt_and_the_next_one_gets_longer) {
 TEST(a_hold_that_lapses_on_one_leader_fails_the_attempt) {
         struct scene x;
 
-        begin(&x, /* feature_level= */ 0);
+        begin(&x);
         ask_until_held(&x);
         backup_pauses_end(leader(&x, SHARD_FIRST)->broker->snapshots);
         ASSERT_EQ(result(&x), DRMQ_ERROR_BUSY);
@@ -423,7 +410,7 @@ TEST(a_hold_that_lapses_on_one_leader_fails_the_attempt) {
 TEST(writers_resume_when_the_coordinator_has_died) {
         struct scene x;
 
-        begin(&x, /* feature_level= */ 0);
+        begin(&x);
         ask_until_held(&x);
         sim_server_end(x.coordinator, /* power_cut= */ true, MSEC(3600000));
         finish_jobs(&x, 3);
@@ -435,7 +422,7 @@ TEST(a_part_survives_later_writes_and_a_power_cut) {
         struct broker_reply *r;
         struct scene x;
 
-        begin(&x, /* feature_level= */ 0);
+        begin(&x);
         ask(&x, x.f.servers);
         r = work_until_response(&x);
         finish_jobs(&x, 20);
@@ -454,7 +441,7 @@ TEST(the_end_of_another_attempt_does_not_release_a_hold) {
         struct broker_client *c;
         struct scene x;
 
-        begin(&x, /* feature_level= */ 0);
+        begin(&x);
         c = client_of(&x, SHARD_FIRST);
         ask_until_held(&x);
         sim_server_pause(x.coordinator, MSEC(150));
@@ -474,7 +461,7 @@ TEST(a_backup_needs_no_room_for_new_segments) {
         struct broker_reply *r;
         struct scene x;
 
-        begin(&x, /* feature_level= */ 0);
+        begin(&x);
         for (struct sim_server *s = x.f.servers; s < x.f.servers + x.f.n_servers; s++) {
                 s->has_disk_faults = s->had_disk_faults = true;
                 sim_disk_set_capacity(s->disk,
