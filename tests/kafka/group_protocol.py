@@ -144,15 +144,6 @@ def negative_offsets(topic):
     assert read() == [(-1, -1)]
 
 
-def level_seven(topic):
-    """What an older node could not read is not logged."""
-    c = Consumer(topic, "c")
-    assert c.commit("g", topic, {0: -2, 1: 1}, epoch=3) == [1, 0]
-    assert [(p.offset, p.epoch) for p in c.offsets("g", topic, [0, 1]).topics[0].partitions] == [(-1, -1), (1, -1)]
-    assert (c.beat(regex="x"), c.beat(assignor="range"), c.beat(assignor="uniform")) == (128, 112, 0)
-    assert c.describe(topic).members[0].host == ""
-
-
 def golden():
     c = Connection()
     assert [(p.offset, p.epoch) for p in c.offsets("offsets", "t", [0, 1]).topics[0].partitions] == [(-2, 7), (0, 7)]

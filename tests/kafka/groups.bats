@@ -82,13 +82,6 @@ has_metric() { drmqctl metrics | grep -Fx "$1"; }
         js group-reset.mjs javascript
 }
 
-@test "negative offsets, patterns and the range assignor wait for feature level 8" {
-        start_drmqd_as seven --set cluster.feature_level=7
-        KAFKA=$(cat "$(drmqd_dir seven)/address")
-        DRMQ_BROKERS=$KAFKA protocol level_seven
-        stop_drmqd seven
-}
-
 @test "a directory with a negative offset, leader epochs and a pattern is read" {
         mkdir "$(drmqd_dir golden)"
         tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../golden/kafka-groups/stopped.tar.gz"

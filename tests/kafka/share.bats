@@ -36,13 +36,6 @@ teardown() { [ -z "${cluster:-}" ] || cluster_teardown; }
 @test "the consumer configs take effect for a running member" { py_case share_admin consumer_settings; }
 @test "a share group is listed, described, reset and deleted" { py_case share_admin offsets; }
 
-@test "group configs, resets and names with a dot wait for feature level 8" {
-        start_drmqd_as seven --set cluster.feature_level=7
-        KAFKA=$(cat "$(drmqd_dir seven)/address")
-        DRMQ_BROKERS=$KAFKA py_case share_admin level_seven
-        stop_drmqd seven
-}
-
 @test "a share consumer gets messages from cold storage" {
         start_drmqd_as cold --set "cold.url=file://$BATS_TEST_TMPDIR"
         KAFKA=$(cat "$(drmqd_dir cold)/address")

@@ -172,15 +172,6 @@ def any_node():
         assert a.forget("spread", "spread") == [0] and other.progress("spread") == []
 
 
-def level_seven():
-    make_queue("seven", "a")
-    a = Admin()
-    assert (a.configure("seven", {TRIES: "3"}), a.reset("seven", "seven", {0: 0})) == (44, 35)
-    assert a.ask("share_beat", group="a.b", member="m", topics=["seven"]).error == 24
-    assert run("drmq-recv seven -g a.b -e 2>&1 | grep -c 'with a dot'") == ["1"]
-    assert Member("seven").fetch() == [(0, 0, "a", 1)]
-
-
 def altered():
     make_queue("altered", "a b c d")
     a, m = Admin(), Member("altered")

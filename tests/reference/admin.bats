@@ -115,24 +115,6 @@ kafka_transactions() {
         done
 }
 
-@test "at feature level 8, an ACL that a rule can express is still accepted and deleted" {
-        start_node --set cluster.feature_level=8
-        allow ann orders '4, 5, 8'
-        allow ann orders 6 '.ErrorCode == 42 and (.ErrorMessage | test("feature level 9"))'
-        allow '*' orders 3 '.ErrorCode == 42'
-        [ "$(drmqctl acl list --json | jq -sr 'flatten | map(.rights) | join(" ")')" = write ]
-        ask DeleteAcls 3 '{"Filters":[{"ResourceTypeFilter":1,"ResourceNameFilter":null,"PatternTypeFilter":1,
-                "PrincipalFilter":null,"HostFilter":null,"Operation":1,"PermissionType":1}]}' \
-                '[.FilterResults[0].MatchingAcls[] | .Operation, .ErrorCode] == [4, 0]'
-        prints_nothing drmqctl acl list
-}
-
-@test "a credential is rejected while the cluster is held at feature level 7" {
-        start_node --set cluster.feature_level=7
-        set_credential ann 1 secret '.ErrorCode == 35 and (.ErrorMessage | test("feature level 8"))'
-        prints_nothing drmqctl users list
-}
-
 @test "any node of a cluster takes changes, and reports on the quorum, elections and moves" {
         cluster_start 3
         drmqctl topics create orders
@@ -186,12 +168,6 @@ kafka_transactions() {
         [ "$(kafka_transactions list | awk '$4 == "Ongoing" { print $1, $2 }' | sort | xargs)" = "a 1 b 2" ]
         for offset in 0 1; do kafka_transactions abort --topic orders --partition 0 --start-offset "$offset"; done
         [ "$(drmq-recv orders -n 1 --idle 30s)" = last ]
-}
-
-@test "transactions are rejected with the reason while the cluster is held at feature level 7" {
-        start_node --set cluster.feature_level=7
-        ask ApiVersions 3 '{}' 'all(.FinalizedFeatures[]; .Name != "transaction.version")'
-        ask FindCoordinator 3 '{"KeyType":1,"Key":"x"}' '.ErrorCode == 53 and (.ErrorMessage | test("every node"))'
 }
 
 @test "a share group cannot be set to read uncommitted messages" {

@@ -2,6 +2,7 @@
 /* ApiVersions. It lists the same tables that select the handlers, so it cannot offer what is not served. */
 #include "drmqd/core/kafka/apis.h"
 
+#include "base/feature-level.h"
 #include "drmqd/core/kafka/conn.h"
 #include "drmqd/core/node/route.h"
 
@@ -45,11 +46,12 @@ static int handle_versions(struct kafka_call *call) {
         const struct versions_request *q = call->body;
         struct version_range ranges[METRICS_KAFKA_KEYS];
         const struct broker *b = call->broker;
-        const int16_t level =
-                (int16_t) (b->n_shards > 0 ? broker_metadata_state(b)->cluster.feature_level : 0);
-        /* KIP-848 groups and share groups exist from the level of ordered groups on. */
+        const uint64_t logged =
+                b->n_shards > 0 ? broker_metadata_state(b)->cluster.feature_level : 0;
+        /* A client keeps the features that it learns while the node starts. */
+        const int16_t level = (int16_t) MAX(logged, (uint64_t) FEATURE_LEVEL_FLOOR);
         struct feature supported[] = {
-                { "drmq.feature.level", FEATURE_LEVEL_MIN, FEATURE_LEVEL_MAX },
+                { "drmq.feature.level", FEATURE_LEVEL_FLOOR, FEATURE_LEVEL_MAX },
                 { "group.version", 1, 1 },
                 { "share.version", 1, 1 },
                 { "transaction.version", 2, 2 },
@@ -62,10 +64,8 @@ static int handle_versions(struct kafka_call *call) {
                 .supported = supported,
                 .n_supported = ELEMENTSOF(supported),
                 .finalized = finalized,
-                .n_finalized = level >= (int16_t) FEATURE_LEVEL_TRANSACTIONS ? 4
-                               : level >= (int16_t) FEATURE_LEVEL_ORDERED    ? 3
-                                                                             : level > 0,
-                .epoch = level ?: -1,
+                .n_finalized = ELEMENTSOF(finalized),
+                .epoch = level,
         };
 
         /* The request was not decoded because its version is unknown. Every client reads version 0. As in Kafka, the

@@ -105,19 +105,12 @@ bool kafka_prefers_range(const struct ordered_group *g) {
         return votes > 0;
 }
 
-bool kafka_has_group_extras(const struct kafka_call *call) {
-        return broker_metadata_state(call->broker)->cluster.feature_level >=
-               FEATURE_LEVEL_KAFKA_GROUPS;
-}
-
 const char *kafka_member_host(const struct kafka_call *call, char host[static KAFKA_HOST_MAX]) {
         const char *address = conn_address(call->conn), *port = strrchr(address, ':');
         const bool has_brackets = port && address[0] == '[';
         const int n = port ? (int) (port - address) - 2 * has_brackets : (int) strlen(address);
 
-        host[0] = 0;
-        if (kafka_has_group_extras(call))
-                (void) snprintf(host, KAFKA_HOST_MAX, "/%.*s", n, address + has_brackets);
+        (void) snprintf(host, KAFKA_HOST_MAX, "/%.*s", n, address + has_brackets);
         return host;
 }
 
@@ -125,27 +118,19 @@ struct ordered_group *kafka_find_group(const struct kafka_call *call, const char
         return ordered_group(&broker_metadata_state(call->broker)->ordered, name);
 }
 
-static bool has_groups(const struct broker *b) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ORDERED;
-}
-
-static bool leads(const struct broker *b) {
-        return b->stage == BROKER_SERVING && shard_is_writable(broker_metadata(b));
+bool kafka_is_coordinator(const struct kafka_call *call) {
+        return call->broker->stage == BROKER_SERVING &&
+               shard_is_writable(broker_metadata(call->broker));
 }
 
 enum kafka_error kafka_group_error(struct kafka_call *call, const char *group) {
         if (!wide_name_is_valid(group))
                 return KAFKA_INVALID_GROUP_ID;
-        return has_groups(call->broker) ? kafka_group_denial(call, group)
-                                        : KAFKA_COORDINATOR_NOT_AVAILABLE;
+        return kafka_group_denial(call, group);
 }
 
 enum kafka_error kafka_coordinator_error(struct kafka_call *call, const char *group) {
-        return leads(call->broker) ? kafka_group_error(call, group) : KAFKA_NOT_COORDINATOR;
-}
-
-bool kafka_is_coordinator(const struct kafka_call *call) {
-        return leads(call->broker) && has_groups(call->broker);
+        return kafka_is_coordinator(call) ? kafka_group_error(call, group) : KAFKA_NOT_COORDINATOR;
 }
 
 static int partition_compare(const void *a, const void *b) {

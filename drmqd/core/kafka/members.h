@@ -16,7 +16,7 @@ struct kafka_member {
         struct kafka_bytes protocols;
         struct kafka_bytes assignment;
 
-        /* The rest is stored only if there is a host, which needs feature level 8. */
+        /* The rest is stored only if there is a host. Members from early releases have none. */
         const char *host;
         /* KIP-848 members only. NULL is written as an empty string, which means none. */
         const char *assignor;
@@ -51,11 +51,9 @@ enum kafka_error kafka_find_consumer(const struct ordered_group *g,
 bool kafka_prefers_range(const struct ordered_group *g);
 /* Writes the client's address for kafka_member.host, such as "/10.0.0.1", and returns @host. */
 const char *kafka_member_host(const struct kafka_call *call, char host[static KAFKA_HOST_MAX]);
-/* Whether the cluster has reached FEATURE_LEVEL_KAFKA_GROUPS. */
-bool kafka_has_group_extras(const struct kafka_call *call);
 
 struct ordered_group *kafka_find_group(const struct kafka_call *call, const char *name);
-/* Whether the name is valid, the client has its rights, and the cluster's feature level allows groups. */
+/* Whether the name is valid, and the client has its rights. */
 enum kafka_error kafka_group_error(struct kafka_call *call, const char *group);
 /* The same, and whether this node is the coordinator. */
 enum kafka_error kafka_coordinator_error(struct kafka_call *call, const char *group);

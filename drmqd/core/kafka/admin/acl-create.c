@@ -3,7 +3,6 @@
 
 #include "drmqd/core/kafka/admin/acl.h"
 #include "drmqd/core/kafka/apis.h"
-#include "drmqd/core/node/route.h"
 
 struct creations {
         struct acl *all;
@@ -43,11 +42,7 @@ static int create(struct kafka_call *call) {
                 else if (users)
                         valid[n++] = a;
         }
-        if (users &&
-            broker_metadata_state(call->broker)->cluster.feature_level < FEATURE_LEVEL_ACLS)
-                r = kafka_add_acls_as_rules(call, users, valid, n);
-        else
-                r = kafka_change_acls(call, /* adds= */ true, valid, n);
+        r = kafka_change_acls(call, /* adds= */ true, valid, n);
         if (r < 0)
                 return r;
         return kafka_then(call, respond, KAFKA_CHANGE_USEC);

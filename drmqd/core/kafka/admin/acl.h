@@ -28,11 +28,6 @@ const struct kafka_schema *acl_request_schema(void);
 struct acl_entry acl_to_entry(const struct acl *a);
 /* Adds or removes @n valid ACLs in one change, and gives each the reply. Return: 0; -ENOMEM. */
 int kafka_change_acls(struct kafka_call *call, bool adds, struct acl **acls, size_t n);
-/* Adds valid ACLs as rules, and fails those that no rule can express. Return: 0; -ENOMEM. */
-int kafka_add_acls_as_rules(struct kafka_call *call,
-                            const struct access *users,
-                            struct acl **acls,
-                            size_t n_acls);
 
 /* The operations that the @rights of a rule allow, with bit N for operation N. */
 int32_t acl_operations(enum access_resource resource, unsigned rights);

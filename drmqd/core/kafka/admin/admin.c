@@ -235,8 +235,7 @@ int16_t kafka_replication_factor(const struct kafka_call *call, const struct top
         const struct cluster *cluster = &broker_metadata_state(call->broker)->cluster;
         unsigned n = 1;
 
-        if (!t && call->broker->default_replicas > 0 &&
-            cluster->feature_level >= FEATURE_LEVEL_PLACEMENT)
+        if (!t && call->broker->default_replicas > 0)
                 return (int16_t) call->broker->default_replicas;
         MAP_FOREACH(&cluster->shards, i) {
                 const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);

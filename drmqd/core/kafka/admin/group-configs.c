@@ -172,12 +172,6 @@ int kafka_alter_group_configs(struct kafka_call *call,
         }
         check_heartbeat(call, item, values, CONFIG_CONSUMER_HEARTBEAT, CONFIG_CONSUMER_SESSION);
         check_heartbeat(call, item, values, CONFIG_SHARE_HEARTBEAT, CONFIG_SHARE_SESSION);
-        if (broker_metadata_state(call->broker)->cluster.feature_level < FEATURE_LEVEL_SHARE_GROUPS)
-                kafka_item_fail(
-                        call,
-                        item,
-                        KAFKA_POLICY_VIOLATION,
-                        "Group configs are not available until every node of the cluster runs this version");
 
         native.group = (char *) item->name;
         native.config = pointers;

@@ -48,14 +48,9 @@ KAFKA_SCHEMA_OF(response,
                 KAFKA_FIXED(KAFKA_STRING, 0, .is_nullable = true), /* message */
                 KAFKA_STRUCTS(topics, results))
 
-/* Below FEATURE_LEVEL_TARGETS, the order of the nodes is ignored. */
-static bool is_unchanged(const struct cluster *c,
-                         const struct cluster_shard *s,
-                         const Drmq__Proto__PartitionReplicas *m) {
+static bool is_unchanged(const struct cluster_shard *s, const Drmq__Proto__PartitionReplicas *m) {
         for (size_t i = 0; i < m->n_node_id && m->n_node_id == s->n_nodes; i++)
-                if (c->feature_level >= FEATURE_LEVEL_TARGETS
-                            ? m->node_id[i] != s->nodes[i]
-                            : !cluster_shard_has(s, m->node_id[i]))
+                if (m->node_id[i] != s->nodes[i])
                         return false;
         return m->n_node_id == s->n_nodes;
 }
@@ -98,7 +93,7 @@ static bool translate(struct kafka_call *call,
                                 KAFKA_INVALID_REPLICATION_FACTOR,
                                 "The request does not allow the number of replicas to change");
         else
-                return pending || !is_unchanged(&metadata->cluster, s, m);
+                return pending || !is_unchanged(s, m);
         return false;
 }
 

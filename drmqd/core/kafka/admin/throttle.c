@@ -8,7 +8,6 @@
 #include "drmqd/core/cluster/throttle-rates.h"
 #include "drmqd/core/node/route.h"
 
-#define FEATURE_LEVEL_THROTTLE 11u
 #define DIRECTORY_RATE "replica.alter.log.dirs.io.max.bytes.per.second"
 #define REPLICA_LIST_BYTES_MAX 1024u
 
@@ -32,8 +31,6 @@ static const char *take_rate(const struct broker *b, const struct kafka_config *
                 return "a node has one data directory, so nothing is copied between directories";
         if (parse_int64(c->value, &value) < 0 || value < (int64_t) THROTTLE_RATE_MIN)
                 return "it must be at least 409600 bytes per second";
-        if (broker_metadata_state(b)->cluster.feature_level < FEATURE_LEVEL_THROTTLE)
-                return "a throttle needs feature level 11 (see drmqctl nodes)";
         for (const struct broker_setting *s = b->settings; s < b->settings + b->n_settings; s++)
                 if (streq(s->name, THROTTLE_KEY) && !streq(s->source, "default") &&
                     !streq(s->source, "cluster"))
@@ -87,20 +84,15 @@ void kafka_alter_throttle(struct kafka_call *call,
                                 item,
                                 KAFKA_CLUSTER_AUTHORIZATION_FAILED,
                                 "Only an administrator may change the throttle");
+        m.key = (char *) THROTTLE_RATES_KEY;
         /* With a precision of 0, the number 0 is printed as nothing. */
-        if (cluster->feature_level >= FEATURE_LEVEL_THROTTLE_RATES) {
-                m.key = (char *) THROTTLE_RATES_KEY;
-                (void) snprintf(value,
-                                sizeof(value),
-                                "%.*" PRIu64 ",%.*" PRIu64,
-                                has_leader,
-                                rates.leader,
-                                has_follower,
-                                rates.follower);
-        } else {
-                m.key = (char *) THROTTLE_KEY;
-                (void) snprintf(value, sizeof(value), "%.0" PRIu64, throttle_rates_lower(rates));
-        }
+        (void) snprintf(value,
+                        sizeof(value),
+                        "%.*" PRIu64 ",%.*" PRIu64,
+                        has_leader,
+                        rates.leader,
+                        has_follower,
+                        rates.follower);
         m.value = value;
         if (item->error == KAFKA_NONE && !validate_only)
                 item->reply = kafka_ask_controller(call, FRAME_CONFIG_CHANGE, &m);

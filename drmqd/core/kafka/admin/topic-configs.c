@@ -265,7 +265,7 @@ static int list_changes(struct kafka_call *call,
                 s->value = to->policy.values[tag];
                 config_text_forget(from.configs, tag);
         }
-        for (size_t i = 0; has_topic_configs(call->broker) && i < n_config_defs; i++) {
+        for (size_t i = 0; i < n_config_defs; i++) {
                 const char *name = config_defs[i].name;
                 const char *was = config_get(from.configs, name, a),
                            *is = config_get(to->configs, name, b);
@@ -325,19 +325,11 @@ int kafka_change_topic_configs(struct kafka_call *call,
         /* The bucket is checked later, but not for a request that only validates. */
         if (policy_is_tiered(&d.policy) && !call->broker->io->bucket)
                 problem = REMOTE_ENABLE " needs cold.url in the configuration of each node";
-        /* A tool may send back the default that it was told. */
-        if (!has_topic_configs(call->broker) &&
-            d.policy.values[POLICY_MESSAGE_BYTES] == call->broker->batch_bytes_max)
-                d.policy.values[POLICY_MESSAGE_BYTES] = 0;
         if (list_changes(call, t, &d, ret) < 0)
                 return -ENOMEM;
 
         topic_draft_init(&d, t);
         problem = problem ?: policy_change(call->broker, &d, ret->settings, ret->n_settings);
-        /* A leader of an older version would ignore the settings. */
-        if (ret->n_settings > 0 &&
-            broker_metadata_state(call->broker)->cluster.feature_level < FEATURE_LEVEL_POLICIES)
-                problem = "the cluster is not at feature level 6 (see drmqctl nodes)";
         if (problem)
                 kafka_item_fail(
                         call, item, KAFKA_INVALID_CONFIG, "Cannot set the configs: %s", problem);

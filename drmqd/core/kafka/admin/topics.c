@@ -193,28 +193,19 @@ static int on_created(struct kafka_call *call) {
         return kafka_refresh_then(call, describe_created);
 }
 
-static bool has_classes(const struct kafka_call *call) {
-        return broker_metadata_state(call->broker)->cluster.feature_level >=
-               FEATURE_LEVEL_PLACEMENT;
-}
-
-/* Below the feature level for classes, the factor is only a minimum that the default shards must meet. */
 static void check_replicas(struct kafka_call *call, struct admin_topic *t) {
-        const int n_max = has_classes(call) ? (int) SHARD_REPLICAS_MAX
-                                            : kafka_replication_factor(call, /* t= */ NULL);
         const struct shard_class k = { .n_replicas = (unsigned) t->n_replicas };
         char problem[CLASS_PROBLEM_MAX];
 
         if (t->n_replicas == -1)
                 return;
-        if (t->n_replicas < 1 || t->n_replicas > n_max)
+        if (t->n_replicas < 1 || t->n_replicas > (int) SHARD_REPLICAS_MAX)
                 kafka_item_fail(call,
                                 &t->item,
                                 KAFKA_INVALID_REPLICATION_FACTOR,
-                                "The replication factor must be -1, or from 1 to %d",
-                                n_max);
-        else if (has_classes(call) &&
-                 !class_is_possible(&broker_metadata_state(call->broker)->cluster, k, problem))
+                                "The replication factor must be -1, or from 1 to %u",
+                                SHARD_REPLICAS_MAX);
+        else if (!class_is_possible(&broker_metadata_state(call->broker)->cluster, k, problem))
                 kafka_item_fail(call,
                                 &t->item,
                                 KAFKA_INVALID_REPLICATION_FACTOR,
@@ -265,7 +256,7 @@ static int create(struct kafka_call *call) {
                 drmq__proto__new_topic__init(n);
                 n->name = (char *) t->item.name;
                 n->partitions = (uint32_t) t->n_partitions;
-                n->replicas = has_classes(call) ? (uint32_t) MAX(t->n_replicas, 0) : 0;
+                n->replicas = (uint32_t) MAX(t->n_replicas, 0);
                 if (take_assignments(call, t, /* old= */ NULL) < 0)
                         return -ENOMEM;
                 n->node_id = t->node_ids;

@@ -226,8 +226,7 @@ static int handle_commit(struct kafka_call *call) {
                                 p->error = topic_error;
                         else if (strlen(p->metadata) > POSITION_METADATA_MAX)
                                 p->error = KAFKA_OFFSET_METADATA_TOO_LARGE;
-                        else if (p->offset < 0 ? !kafka_has_group_extras(call)
-                                               : (uint64_t) p->offset > OFFSET_MAX)
+                        else if (p->offset >= 0 && (uint64_t) p->offset > OFFSET_MAX)
                                 p->error = KAFKA_OFFSET_OUT_OF_RANGE;
                         else if (kafka_positions_add(call, p, kafka_partition_id(topic, p->index)) <
                                  0)

@@ -360,12 +360,10 @@ static int handle_beat(struct kafka_call *call) {
                         call,
                         KAFKA_GROUP_ID_NOT_FOUND,
                         "The group has members that use group.protocol=classic. Stop them first");
-        if (q->assignor && !streq(q->assignor, "uniform") &&
-            (!streq(q->assignor, "range") || !kafka_has_group_extras(call)))
-                return fail(
-                        call,
-                        KAFKA_UNSUPPORTED_ASSIGNOR,
-                        "The assignors are \"uniform\" and, from feature level 8 on, \"range\"");
+        if (q->assignor && !streq(q->assignor, "uniform") && !streq(q->assignor, "range"))
+                return fail(call,
+                            KAFKA_UNSUPPORTED_ASSIGNOR,
+                            "The assignors are \"uniform\" and \"range\"");
         if (q->epoch != EPOCH_JOIN)
                 error = kafka_find_consumer(g, q->member, q->instance, &m);
         if (error)

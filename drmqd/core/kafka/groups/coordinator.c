@@ -71,12 +71,8 @@ static uint64_t find_transaction_coordinator(struct kafka_call *call, struct fou
         }
         if (home == 0 && reply && reply->message)
                 home = ((const Drmq__Proto__TransactionResponse *) reply->message)->shard;
-        else if (home == 0 && reply) {
-                /* Below the feature level. After any other error, some clients try until their timeout. */
-                if (reply->error == DRMQ_ERROR_NOT_PERMITTED)
-                        found->error = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+        else if (home == 0 && reply)
                 found->message = reply->error_text;
-        }
         return home != 0 ? kafka_shard_leader(call, home) : 0;
 }
 

@@ -159,10 +159,8 @@ void share_acks_on_settled(struct share_partition *p) {
 
         if (!reply)
                 return;
-        /* A leader before version 0.7.0 rejects a forwarded request as UNKNOWN_TYPE. */
         p->is_unsettled = p->is_repeated =
-                kafka_partition_error(reply->error) == KAFKA_NOT_LEADER_OR_FOLLOWER &&
-                reply->error != DRMQ_ERROR_UNKNOWN_TYPE;
+                kafka_partition_error(reply->error) == KAFKA_NOT_LEADER_OR_FOLLOWER;
         if (reply->error != DRMQ_ERROR_NONE) {
                 if (!p->is_unsettled)
                         p->ack_error = kafka_partition_error(reply->error);

@@ -156,17 +156,10 @@ note_conflict(struct kafka_call *call, _unused_ const char *group, uint64_t part
 
 /* A ShareFetch has no way to tell a client why it cannot join, so the heartbeat does. */
 static int check_subscription(struct kafka_call *call) {
-        const struct ordered_group *g;
         struct heartbeat_request *q = call->body;
+        const struct ordered_group *g = kafka_find_group(call, q->group);
         char name[DEAD_LETTER_NAME_SIZE], text[2 * DEAD_LETTER_NAME_SIZE];
 
-        if (strchr(q->group, '.') &&
-            broker_metadata_state(call->broker)->cluster.feature_level < FEATURE_LEVEL_SHARE_GROUPS)
-                return fail(
-                        call,
-                        KAFKA_INVALID_GROUP_ID,
-                        "The name of a share group may have dots only when every node runs this version");
-        g = kafka_find_group(call, q->group);
         for (size_t i = 0; i < q->n_topics; i++) {
                 if (g && ordered_is_subscribed(g, q->topics[i]))
                         q->conflict = q->topics[i];

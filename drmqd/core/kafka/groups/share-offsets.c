@@ -363,9 +363,6 @@ static int change(struct kafka_call *call) {
                 return fail(call, l->job.error ?: KAFKA_NON_EMPTY_GROUP);
         if (is_delete && l->progress.n_nodes == 0)
                 return fail(call, KAFKA_GROUP_ID_NOT_FOUND);
-        if (!is_delete &&
-            broker_metadata_state(call->broker)->cluster.feature_level < FEATURE_LEVEL_SHARE_GROUPS)
-                return fail(call, KAFKA_UNSUPPORTED_VERSION);
 
         for (size_t i = 0; i < g->n_topics; i++)
                 if ((is_delete ? delete_topic : alter_topic)(call, g->topics + i) < 0)

@@ -91,9 +91,7 @@ int kafka_subscription_begin(struct kafka_call *call,
                 return -ENOMEM;
         memcpy(s->topics, s->names, s->n_names * sizeof(char *));
         s->next = "";
-        s->error = kafka_has_group_extras(call)
-                           ? pattern_compile(s->program, pattern)
-                           : "patterns need feature level 8 (see drmqctl nodes)";
+        s->error = pattern_compile(s->program, pattern);
         return 0;
 }
 
