@@ -33,7 +33,6 @@ struct catalog {
         const struct cold_marker *marker;
         uint64_t shard;
         struct io_bucket_error *error;
-        bool is_before_splits; /* the caller's cluster cannot log links to shared objects */
 
         struct catalog_version
                 versions[CATALOG_VERSIONS_MAX]; /* the current one first; the rest is zeroed */

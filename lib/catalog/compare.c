@@ -210,16 +210,8 @@ int catalog_resolve(struct catalog *c, const struct state *s, struct byte_writer
         r = resolve_in(c, s, c->shard, &links);
         if (r < 0)
                 return r;
-        MAP_FOREACH(&links.objects, n) {
-                const struct cold_object *o = CONTAINER_OF(n, struct cold_object, by_id);
-
-                if (o->name.shard != 0 && c->is_before_splits)
-                        return io_bucket_fail(c->error,
-                                              IO_BUCKET_LOCAL,
-                                              "the bucket needs feature level %u",
-                                              FEATURE_LEVEL_SPLITS);
-                cold_write_link(w, o);
-        }
+        MAP_FOREACH(&links.objects, n)
+                cold_write_link(w, CONTAINER_OF(n, struct cold_object, by_id));
         return byte_writer_result(w);
 }
 

@@ -23,23 +23,15 @@ void run_with_claims(struct tiering *t, int (*run)(struct tiering *t), tiering_s
                                      .shard = t->shard->number,
                                      .error = &t->error,
                                      .own = t->shard->state->cold.claim };
-        t->catalog =
-                (struct catalog){ .bucket = t->broker->io->bucket,
-                                  .marker = &t->marker,
-                                  .shard = t->shard->number,
-                                  .error = &t->error,
-                                  .is_before_splits =
-                                          broker_metadata_state(t->broker)->cluster.feature_level <
-                                          FEATURE_LEVEL_SPLITS };
+        t->catalog = (struct catalog){ .bucket = t->broker->io->bucket,
+                                       .marker = &t->marker,
+                                       .shard = t->shard->number,
+                                       .error = &t->error };
         tiering_run(t, IO_LANE_UPLOAD, run, then);
 }
 
 int check_sole_writer(struct tiering *t) {
         return tiering_check_marker(t) ?: claims_check(&t->claims);
-}
-
-static bool has_generations(const struct tiering *t) {
-        return broker_metadata_state(t->broker)->cluster.feature_level >= FEATURE_LEVEL_CATALOG;
 }
 
 /* ---- Publishing ---- */
@@ -66,7 +58,7 @@ static int put_checkpoint(struct tiering *t) {
         if (r < 0)
                 return r;
 
-        if (!t->is_conditional || t->version.generation == 0)
+        if (!t->is_conditional)
                 return io_bucket_put_bytes(
                         io->bucket, t->version.key, bytes, (size_t) n, &t->error);
         r = io_bucket_create(io->bucket, t->version.key, bytes, (size_t) n, &t->error);
@@ -116,11 +108,7 @@ static void publish(struct tiering *t) {
         const struct shard *s = t->shard;
 
         t->index = s->checkpoint_index;
-        if (t->version.generation > 0)
-                catalog_key(
-                        t->version.key, tiering_cluster_id(t), s->number, t->version.generation);
-        else
-                cold_checkpoint_key(t->version.key, tiering_cluster_id(t), s->number, t->index);
+        catalog_key(t->version.key, tiering_cluster_id(t), s->number, t->version.generation);
         /* A restore can fall back on it. */
         t->keeps_previous = t->notes.erase_usec == 0 && !t->notes.has_followed;
         run_with_claims(t, upload_run, on_uploaded);
@@ -178,7 +166,7 @@ static void log_claim(struct tiering *t) {
         const uint64_t own = t->shard->state->cold.claim.number;
         const uint64_t next = MAX(own, t->catalog.versions[0].generation) + 1;
 
-        t->version.generation = has_generations(t) ? next : 0;
+        t->version.generation = next;
         t->is_claim_new = t->claims.state == CLAIM_STORED; /* I1 of claim.h */
         if (t->is_claim_new && next == own + 1)
                 cold_write_claim(&t->ops, next, io_random_u64(t->broker->io));
@@ -230,7 +218,7 @@ static bool must_follow(const struct tiering *t) {
         const bool is_own = t->denial.cause == IO_BUCKET_OK && t->claims.state == CLAIM_STORED &&
                             !t->catalog.is_inherited && current->generation <= t->claims.own.number;
 
-        return has_generations(t) && !is_own && !streq(current->key, t->notes.known.key);
+        return !is_own && !streq(current->key, t->notes.known.key);
 }
 
 /* ---- Checking ---- */
@@ -282,8 +270,6 @@ static void on_checked(struct tiering *t, int r) {
                 tiering_fail(t, "%s", t->denial.text);
         else if (r < 0 || !has_news(t) || !is_due(t))
                 tiering_end(t, r);
-        else if (!has_generations(t) && t->catalog.versions[0].generation > 0)
-                tiering_fail(t, "the bucket needs feature level %u", FEATURE_LEVEL_CATALOG);
         else if (t->awaited_child != 0) /* I9 */
                 tiering_pause(t, tiering_config(t).tick_usec, tiering_end);
         else

@@ -523,8 +523,6 @@ static void collect_reports(struct call *c) {
 
 /* Without local messages, a flush consists of chores that a new leader does anyway. */
 static bool must_log_flush(const struct shard *s, const struct state *metadata) {
-        if (metadata->cluster.feature_level < FEATURE_LEVEL_FLUSHES)
-                return false;
         MAP_FOREACH(&s->state->partitions, n) {
                 const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
                 const struct topic_partition *tp = state_topic_partition(metadata, p->id);

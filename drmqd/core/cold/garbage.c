@@ -67,10 +67,7 @@ static void age_garbage(struct tiering *t) {
 
 /* Adds garbage to the batch, if it is of the same kind. An orphan may be shared if this shard has lost state. */
 static void take_garbage(struct tiering *t, struct cold_garbage *g) {
-        const bool may_be_shared =
-                g->name.shard != 0 ||
-                (g->last_partition == UINT64_MAX &&
-                 broker_metadata_state(t->broker)->cluster.feature_level >= FEATURE_LEVEL_SPLITS);
+        const bool may_be_shared = g->name.shard != 0 || g->last_partition == UINT64_MAX;
 
         if (t->n_names == TIERING_BATCH_MAX ||
             (t->n_names > 0 && may_be_shared != t->may_be_shared))

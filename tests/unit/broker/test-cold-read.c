@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Eviction and cold reads in a whole broker. The tests upload the objects themselves, to control their layout. */
+#include "base/feature-level.h"
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/cold/sample.h"
 #include "drmqd/core/node/route.h"
@@ -470,7 +471,7 @@ static void connect_as_node(struct broker_client *c, struct node *n) {
         hello.address = (char *) "nine:9092";
         hello.version = (char *) "1.0";
         hello.lane = PEER_BULK;
-        hello.feature_level_min = 1;
+        hello.feature_level_min = FEATURE_LEVEL_FLOOR;
         hello.feature_level_max = FEATURE_LEVEL_MAX;
         hello.nonce = (ProtobufCBinaryData){ sizeof(nonce), nonce };
         broker_client_connect(c, &n->f);

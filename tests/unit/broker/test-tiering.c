@@ -245,38 +245,33 @@ TEST(a_flush_moves_tiered_topics_into_shared_objects) {
 }
 
 TEST(deleting_a_tiny_topic_uploads_nothing_of_the_stream_again) {
-        for (unsigned is_old = 0; is_old < 2; is_old++) {
-                uint64_t stream, tiny[2], before;
-                struct node n;
+        uint64_t stream, tiny[2], before;
+        struct node n;
 
-                prepare(&n);
-                n.f.config.feature_level = FEATURE_LEVEL_STRETCHES - is_old;
-                n.f.config.tiering.object_bytes = 1 << 20;
-                start(&n);
-                tiny[0] = tiered(&n, "first", 1, HOUR_MS);
-                stream = tiered(&n, "stream", 2, HOUR_MS);
-                tiny[1] = tiered(&n, "second", 1, HOUR_MS);
-                produce(&n, tiny[0], 'A', 1);
-                produce(&n, stream, 'S', 150);
-                produce(&n, tiny[1], 'B', 1);
-                flush(&n);
-                n.f.config.feature_level = 0;
-                cut_power(&n);
-                flush(&n);
-                ASSERT_EQ(status_of(&n).uploaded_bytes, 0);
+        prepare(&n);
+        n.f.config.tiering.object_bytes = 1 << 20;
+        start(&n);
+        tiny[0] = tiered(&n, "first", 1, HOUR_MS);
+        stream = tiered(&n, "stream", 2, HOUR_MS);
+        tiny[1] = tiered(&n, "second", 1, HOUR_MS);
+        produce(&n, tiny[0], 'A', 1);
+        produce(&n, stream, 'S', 150);
+        produce(&n, tiny[1], 'B', 1);
+        flush(&n);
+        cut_power(&n);
+        flush(&n);
+        ASSERT_EQ(status_of(&n).uploaded_bytes, 0);
 
-                /* An object of an earlier level is separated when it has to be rewritten anyway. */
-                ASSERT_EQ(broker_client_delete(&n.c, "first"), DRMQ_ERROR_NONE);
-                run(&n, 20);
-                before = status_of(&n).uploaded_bytes;
-                ASSERT_EQ(before > 2 * VALUE_BYTES, is_old);
-                ASSERT_EQ(broker_client_delete(&n.c, "second"), DRMQ_ERROR_NONE);
-                run(&n, 20);
-                ASSERT_EQ(status_of(&n).uploaded_bytes, before);
-                ASSERT_FALSE(bucket_has(&n, 'A') || bucket_has(&n, 'B'));
-                assert_evicted(&n, stream, 150);
-                end(&n);
-        }
+        ASSERT_EQ(broker_client_delete(&n.c, "first"), DRMQ_ERROR_NONE);
+        run(&n, 20);
+        before = status_of(&n).uploaded_bytes;
+        ASSERT_LE(before, 2 * VALUE_BYTES);
+        ASSERT_EQ(broker_client_delete(&n.c, "second"), DRMQ_ERROR_NONE);
+        run(&n, 20);
+        ASSERT_EQ(status_of(&n).uploaded_bytes, before);
+        ASSERT_FALSE(bucket_has(&n, 'A') || bucket_has(&n, 'B'));
+        assert_evicted(&n, stream, 150);
+        end(&n);
 }
 
 TEST(a_staged_object_is_not_synced) {
@@ -488,23 +483,6 @@ TEST(a_failed_flush_is_reported_until_it_has_been_completed) {
         ASSERT_STREQ(status_of(&n).error, "");
         ASSERT_EQ(partition_of(&n, id)->cold.local_offset, 10);
         ASSERT_EQ(shard_of(&n)->state->cold.n_flushes, 0);
-        end(&n);
-}
-
-TEST(a_flush_is_not_logged_below_its_feature_level) {
-        struct node n;
-        uint64_t id;
-
-        prepare(&n);
-        n.f.config.feature_level = FEATURE_LEVEL_FLUSHES - 1;
-        start(&n);
-        id = tiered(&n, "t", 1, HOUR_MS);
-        produce(&n, id, 'A', 10);
-        request_flush(&n);
-        ASSERT_TRUE(status_of(&n).is_flushing);
-        ASSERT_EQ(shard_of(&n)->state->cold.n_flushes, 0);
-        run(&n, 10);
-        ASSERT_EQ(partition_of(&n, id)->cold.local_offset, 10);
         end(&n);
 }
 
@@ -943,18 +921,41 @@ TEST(an_abandoned_copy_is_not_given_other_messages_at_its_offsets) {
         end(&abandoned.n);
 }
 
-TEST(a_cluster_below_the_level_of_catalogs_keeps_the_old_names) {
+/* Gives the catalogs the names of releases that had no generations. */
+static void name_catalogs_as_checkpoints(struct node *n) {
+        struct io_bucket *bucket = sim_bucket_io(n->bucket);
+        struct io_bucket_error error;
+
+        for (size_t i = 0, size; sim_bucket_key(n->bucket, i);) {
+                const char *key = sim_bucket_key(n->bucket, i++), *name = strstr(key, "/catalog-");
+                char from[IO_BUCKET_KEY_MAX], to[IO_BUCKET_KEY_MAX];
+                const uint8_t *bytes;
+
+                if (!name)
+                        continue;
+                (void) snprintf(from, sizeof(from), "%s", key);
+                (void) snprintf(to,
+                                sizeof(to),
+                                "%.*s/checkpoint%s",
+                                (int) (name - key),
+                                key,
+                                strchr(name, '-'));
+                bytes = sim_bucket_peek(n->bucket, from, &size);
+                ASSERT_OK(io_bucket_put_bytes(bucket, to, bytes, size, &error));
+                ASSERT_OK(io_bucket_delete(bucket, from, &error));
+                i = 0;
+        }
+}
+
+TEST(catalogs_replace_the_checkpoints_of_an_old_bucket) {
         struct node n;
 
-        prepare(&n);
-        n.f.config.feature_level = FEATURE_LEVEL_COLD;
-        start(&n);
+        begin(&n);
         produce(&n, tiered(&n, "t", 1, HOUR_MS), 'T', 3);
         flush(&n);
-        ASSERT_EQ(count_keys(&n, "/catalog-"), 0);
+        name_catalogs_as_checkpoints(&n);
         ASSERT_EQ(count_keys(&n, "/1/checkpoint-"), 2);
 
-        n.f.config.feature_level = FEATURE_LEVEL_CATALOG;
         cut_power(&n);
         produce(&n, tiered(&n, "u", 1, HOUR_MS), 'T', 3);
         run(&n, 5);
