@@ -68,11 +68,7 @@ def split(run):
     shard = max(shards, key=lambda s: len(shards[s]))
     until(lambda: not run.cluster.json("balance")[0]["splits"], "an earlier split to end")
     leaving = shards[shard][run.random.randrange(2)::2]
-    # Before feature level 11, a split must not divide a group whose concurrency is too small.
-    while (done := run.cluster.ctl("shards", "split", shard, *leaving, check=False)).returncode:
-        if not (group := re.search(r"Group (\S+) would be on more shards", done.stderr)):
-            raise Failure(done.stderr)
-        leaving = [p for p in leaving if not p.startswith(group[1] + ":")]
+    run.cluster.ctl("shards", "split", shard, *leaving)
     until(lambda: not run.cluster.json("balance")[0]["splits"], "the split to end")
 
 

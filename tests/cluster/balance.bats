@@ -155,11 +155,3 @@ has_replicas() {
         [[ $output == *"There is no shard 9"* ]]
         run -2 drmqctl transfer-leader 1 --auto --to 1
 }
-
-@test "a cluster below the feature level says that it has no balancer" {
-        cluster_start 1 --set cluster.feature_level=6
-        for verb in '' pause; do
-                run ! drmqctl balance $verb
-                [[ $output == *"not available until every node runs this version"* ]]
-        done
-}

@@ -36,12 +36,3 @@ is_up_without_link() { [ "$(nodes_at "$1" "map(select(.node == $2) | [.up, .link
         cluster_until 30 is_up_without_link 34 33
         cluster_until 60 drmqctl status --timeout 5s
 }
-
-@test "below feature level 7 the limit is 32 nodes" {
-        local node
-
-        cluster_start 1 --set cluster.feature_level=6
-        for node in {2..32}; do drmqctl node add "$node" "unix:$cluster/absent-$node"; done
-        run ! drmqctl node add 33 "unix:$cluster/absent-33"
-        [[ $output == *'limit of 32 nodes; more nodes require feature level 7'* ]]
-}

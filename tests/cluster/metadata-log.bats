@@ -164,11 +164,3 @@ is_intact() { # NODE
         done
         run ! drmqctl log verify damaged
 }
-
-@test "below feature level 9, shard 0 is truncated only once a topic has a policy" {
-        cluster_start 1 "${small[@]}" --set cluster.feature_level=8
-        for _ in {1..5}; do churn 1; done
-        [ -e "$data/shard-0/00000000000000000001.log" ]
-        drmqctl topics create events --retention 1h
-        outgrow 1
-}

@@ -153,13 +153,6 @@ cluster_load_numbers() {
         has_replicas orders 3
 }
 
-@test "below the feature level, the replicas of a topic cannot change" {
-        cluster_start 1 --set cluster.feature_level=9
-        drmqctl topics create orders
-        run ! drmqctl topics alter orders --replicas 1
-        [[ $output == *"until every node runs this version"* ]]
-}
-
 @test "dead letters follow their topic, and a topic that was created with another must be named" {
         cluster_start 3
         drmqctl topics create jobs pair gone --replicas 1

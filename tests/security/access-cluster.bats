@@ -241,10 +241,3 @@ never_serves_anonymous() {
         says '^drmqctl: auth.anonymous is now none, so further administration needs a login'
         [[ $stderr != *'may not'* ]]
 }
-
-@test "users wait for feature level 7" {
-        cluster_start 1 --set cluster.feature_level=6
-        run_timeout drmqctl users add early --no-password
-        expect 1
-        says 'not available until every node runs this version'
-}

@@ -315,25 +315,11 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         drmqctl config unset oidc.groups_claim
 }
 
-@test "an issuer needs HTTPS or loopback, and outside users need feature level 10" {
+@test "an issuer needs HTTPS or loopback" {
         for url in http://idp.invalid http://localhost.invalid http://localhost:1@idp.invalid file:///keys 'https://idp.invalid/?a'; do
                 run ! drmqd --check --set "oidc.issuer=$url"
                 [[ $output == *"malformed for oidc.issuer"* ]]
         done
-        start_drmqd_as other --set cluster.feature_level=9 --set "oidc.issuer=$ISSUER" --set oidc.audience=drmq
-        KAFKA=$(<"$(drmqd_dir other)/address")
-        run ! as "$(provider_token alice)" drmqctl whoami
-        [[ $output == *"feature level 10"* ]]
-        run ! drmqctl -b "$KAFKA" users add oidc:alice --no-password
-        [[ $output == *"feature level 10"* ]]
-        stop_drmqd other
-        start_drmqd_as other --set cluster.feature_level=10 --set "oidc.issuer=$ISSUER" --set oidc.audience=drmq
-        KAFKA=$(<"$(drmqd_dir other)/address")
-        as "$(provider_token alice)" drmqctl whoami
-        run ! as "$(provider_sign '{"sub": "zoë"}')" drmqctl whoami
-        [[ $output == *"feature level 11"* ]]
-        run ! drmqctl -b "$KAFKA" users add oidc2:alice --no-password
-        [[ $output == *"feature level 11"* ]]
 }
 
 @test "the provider's certificate and name are verified" {

@@ -232,23 +232,6 @@ received() { # NODE
         says corrupt
 }
 
-@test "below feature level 6 nothing is cleaned, and clean says why" {
-        cluster_start 1 "${small[@]}" --set log.clean_within=1s --set cluster.feature_level=5
-        fill
-        drmqctl topics delete secret --yes
-        run_timeout drmqctl clean --wait
-        [ "$status" -ne 0 ]
-        says 'until every node'
-        [ ! -e "$(cluster_data 1)/shard-1/manifest" ]
-
-        cluster_kill 1
-        cluster_node_start 1 "${small[@]}"
-        cluster_wait_healthy
-        wait_until drmqctl clean --wait
-        is_gone 1
-        kept_is_intact
-}
-
 # Whether at most that many finished jobs are left in the files of node 1.
 keeps_at_most() {
         drmqctl clean >/dev/null

@@ -38,11 +38,6 @@ enum drmq_error acl_validate_change(const struct state *s,
         const bool adds = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ACL_ADD;
         size_t n_bytes = s->access.acls.n_bytes, n_users = s->access.users.n_nodes;
 
-        if (s->cluster.feature_level < FEATURE_LEVEL_ACLS) {
-                *ret_text =
-                        "ACLs need feature level 9. Upgrade all nodes, or use drmqctl acl allow";
-                return DRMQ_ERROR_INVALID_ARGUMENT;
-        }
         for (size_t i = 0; i < q->n_acl; i++) {
                 const Drmq__Proto__AccessAcl *m = q->acl[i];
                 const struct acl_entry e = {

@@ -4,15 +4,12 @@
 #include "raft/membership.h"
 
 #define NODES_MAX 128u
-/* Older versions reject a membership of more than 64. */
-#define NODES_MAX_OLD 32u
-#define FEATURE_LEVEL_MANY_NODES 7u
 
 static_assert(NODES_MAX + 2 * RAFT_VOTERS_MAX <= RAFT_MEMBERS_MAX,
               "shard 0 has room for all nodes and for the former incarnations of its voters");
 
-unsigned admit_nodes_max(const struct cluster *c) {
-        return c->feature_level >= FEATURE_LEVEL_MANY_NODES ? NODES_MAX : NODES_MAX_OLD;
+unsigned admit_nodes_max(_unused_ const struct cluster *c) {
+        return NODES_MAX;
 }
 
 uint64_t admit_provisional_id(uint64_t incarnation) {

@@ -5,7 +5,7 @@
 
 #include "state/cluster/cluster.h"
 
-/* The number of nodes that the cluster may have at its feature level, not counting removed ones. */
+/* The number of nodes that the cluster may have, not counting removed ones. */
 unsigned admit_nodes_max(const struct cluster *c);
 
 /* A new node without an ID presents this one, which no member can have, until it is given its own. */

@@ -99,11 +99,6 @@ bool assignment_is_possible(const struct cluster *c,
         const uint64_t *missing[NEW_SHARDS_MAX];
         size_t n_missing = 0;
 
-        if (c->feature_level < FEATURE_LEVEL_ASSIGNMENTS)
-                return REJECT(
-                        ret_problem,
-                        "Replica assignments need feature level %u (see drmqctl nodes). Give a replication factor instead",
-                        FEATURE_LEVEL_ASSIGNMENTS);
         if (a->n_replicas == 0 || a->n_replicas > SHARD_REPLICAS_MAX)
                 return REJECT(ret_problem,
                               "Give each new partition the same number of replicas, from 1 to %u",

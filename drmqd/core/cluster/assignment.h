@@ -10,7 +10,6 @@
 #include "drmqd/core/cluster/classes.h"
 #include "state/state.h"
 
-#define FEATURE_LEVEL_ASSIGNMENTS 9u
 #define ASSIGNMENT_PROBLEM_MAX 400u
 
 struct replica_assignment {

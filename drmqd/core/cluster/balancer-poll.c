@@ -262,8 +262,7 @@ void balancer_poll(struct balancer *x) {
                 struct node_record *n = CONTAINER_OF(i, struct node_record, by_id);
 
                 q.with_partitions =
-                        metadata->cluster.feature_level >= FEATURE_LEVEL_SPLITS &&
-                        (n->reported_usec == 0 || x->polled_usec >= n->detailed_usec + detail_usec);
+                        n->reported_usec == 0 || x->polled_usec >= n->detailed_usec + detail_usec;
                 if (n->id == datadir_identity(b->datadir)->node_id) {
                         if (load_report_new(b, q.with_partitions, &own) >= 0)
                                 note_report(n, own);

@@ -25,9 +25,8 @@ int spread_measure(struct balancer *x) {
         const usec_t now = io_now(x->broker->io);
 
         /* Partitions change their shard only when a shard is added. */
-        if (m->cluster.feature_level < FEATURE_LEVEL_SPLITS ||
-            (x->n_summed_shards == m->cluster.shards.n_nodes &&
-             now < x->summed_usec + m->topic_partitions.n_nodes * SUM_USEC_PER_PARTITION))
+        if (x->n_summed_shards == m->cluster.shards.n_nodes &&
+            now < x->summed_usec + m->topic_partitions.n_nodes * SUM_USEC_PER_PARTITION)
                 return 0;
 
         x->n_summed_shards = 0;

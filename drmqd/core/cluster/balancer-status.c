@@ -385,13 +385,6 @@ static bool is_running(struct request *r) {
                 return false;
         }
         balancer_look(x);
-        if (x->term == 0) {
-                request_fail(r,
-                             decide_level_error(b, FEATURE_LEVEL_BALANCER),
-                             "%s",
-                             BALANCER_LEVEL_TEXT);
-                return false;
-        }
 
         if (x->nodes.n_nodes < 2)
                 balancer_poll(x);

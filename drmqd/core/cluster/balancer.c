@@ -586,10 +586,8 @@ static void set_timer(struct balancer *x) {
 
 void balancer_look(struct balancer *x) {
         const struct shard *metadata = broker_metadata(x->broker);
-        const uint64_t term = cluster_of(x)->feature_level >= FEATURE_LEVEL_BALANCER &&
-                                              metadata->raft && shard_is_leader(metadata)
-                                      ? raft_term(metadata->raft)
-                                      : 0;
+        const uint64_t term =
+                metadata->raft && shard_is_leader(metadata) ? raft_term(metadata->raft) : 0;
         const bool is_suspended = track_nodes(x);
 
         if (term != x->term) {

@@ -5,10 +5,10 @@
  * The balancer runs on the leader of shard 0. It polls the nodes for their disks and for the shards that
  * they lead, runs balance_plan(), and has decide.c log the first moves as the wanted placement. drive.c
  * carries them out. A move is running while a shard's voters differ from its placement, so a new leader of
- * shard 0 needs no state from the old one. From FEATURE_LEVEL_SPLITS on, it also starts the splits of
+ * shard 0 needs no state from the old one. It also starts the splits of
  * spread_plan(), and brings partitions to the replicas that clients have requested (state/cluster/targets.h).
  *
- *  I1  Nothing moves below FEATURE_LEVEL_BALANCER. While paused, only drains, removals and targets proceed.
+ *  I1  While paused, only drains, removals and targets proceed.
  *  I2  A node is the target of at most cluster.moves_per_node moves that make progress, and the source of
  *      as many.
  *  I3  A move that only improves the balance starts when its shard's leader has just reported that the

@@ -154,7 +154,6 @@ enum standing {
         STANDING_RUNNING,
         STANDING_UNREPAIRABLE,
         STANDING_DOWN,
-        STANDING_OLD,
         STANDING_STALLED,
         _STANDING_MAX,
 };
@@ -163,7 +162,6 @@ enum standing {
 static const char *const excuses[_STANDING_MAX] = {
         [STANDING_UNREPAIRABLE] = "has corrupt data that no reachable replica can repair",
         [STANDING_DOWN] = "is down, so its replica was not verified",
-        [STANDING_OLD] = "runs a version that cannot verify its replica",
         [STANDING_STALLED] = "has not managed to verify and repair its replica",
 };
 
@@ -172,8 +170,6 @@ static enum standing standing_of(const struct departure *d, const struct remaini
 
         if (!is_up(b, &v->member))
                 return STANDING_DOWN;
-        if (peers_feature_level(b->peers, v->member.node_id) < FEATURE_LEVEL_VERIFY)
-                return STANDING_OLD;
         if (v->status.state != VERIFY_RUNNING)
                 return v->status.state == VERIFY_INTACT ? STANDING_INTACT : STANDING_UNREPAIRABLE;
         return io_now(b->io) < usec_add(v->progress_usec, DEPARTURE_STALLED_USEC)
@@ -241,7 +237,7 @@ usec_t departure_check(struct departure **d,
                 if (standing == STANDING_DOWN) { /* it starts again when it is back */
                         v->status.state = VERIFY_RUNNING;
                         v->progress_usec = x->checked_usec;
-                } else if (standing != STANDING_OLD)
+                } else
                         ask(x, s, v);
                 standing = standing_of(x, v);
                 last_node[standing] = v->member.node_id;
@@ -271,7 +267,6 @@ void departure_help_learners(struct broker *b, struct shard *s) {
                 has_learner |= m->members[i].flags == RAFT_LEARNER && is_up(b, m->members + i);
         if (has_learner && s->number != SHARD_METADATA &&
             (shard_is_damaged(s) || (s->has_failed_read && !shard_has_others(s))) &&
-            broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_VERIFY &&
             scrubber_verify(b->scrubber, s, m->index).state == VERIFY_UNREPAIRABLE)
                 shard_accept_loss(s);
 }

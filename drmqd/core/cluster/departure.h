@@ -8,7 +8,7 @@
  *
  *  I1  A voter that is up is dropped only after each remaining voter is intact, or lacks only data that no
  *      reachable replica has. I2 and I3 are the exceptions, and each use of them is logged.
- *  I2  A remaining voter that is down, or too old to verify, is not waited for.
+ *  I2  A remaining voter that is down is not waited for.
  *  I3  One that makes no progress for DEPARTURE_STALLED_USEC is not waited for, if a majority is intact.
  *  I4  A log entry that is corrupt on every replica does not keep a new replica from catching up.
  */
@@ -16,8 +16,6 @@
 #include "base/time.h"
 #include "raft/membership.h"
 
-/* From this one on, a node serves FRAME_VERIFY. */
-#define FEATURE_LEVEL_VERIFY 11u
 #define DEPARTURE_STALLED_USEC (30 * USEC_PER_SEC)
 
 struct broker;

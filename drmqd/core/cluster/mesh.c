@@ -10,7 +10,6 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/gossip.h"
 
-#define FEATURE_LEVEL_GOSSIP 7u
 #define SEARCH_USEC (2 * USEC_PER_SEC) /* I1 */
 #define SEARCH_NODES 5u
 
@@ -101,8 +100,7 @@ static bool is_large(const struct mesh *m) {
 
         MAP_FOREACH(&c->nodes, i)
                 n += CONTAINER_OF(i, struct cluster_node, by_id)->state != NODE_REMOVED;
-        return m->admitted_by != 0 ||
-               (n > m->mesh_nodes && c->feature_level >= FEATURE_LEVEL_GOSSIP);
+        return m->admitted_by != 0 || n > m->mesh_nodes;
 }
 
 /* If an allocation fails, the next event tries again. */
@@ -339,8 +337,7 @@ struct mesh *mesh_free(struct mesh *m) {
 
 void mesh_on_joined(struct mesh *m, uint64_t leader_id, size_t n_nodes) {
         gossip_set_node_id(m->gossip, datadir_identity(m->broker->datadir)->node_id);
-        /* A smaller cluster may be at a lower feature level. */
-        if (n_nodes <= MAX(m->mesh_nodes, (uint64_t) MESH_NODES_DEFAULT))
+        if (n_nodes <= m->mesh_nodes)
                 return;
 
         m->admitted_by = leader_id;

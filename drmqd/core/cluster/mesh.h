@@ -5,7 +5,7 @@
  * Keeps the idle cost of a node independent of the size of its cluster.
  *
  * In a small cluster, every pair of nodes exchanges pings. A cluster is *large* if it has more than
- * MESH_NODES_DEFAULT nodes, which requires feature level 7. Then:
+ * MESH_NODES_DEFAULT nodes. Then:
  *
  *   - A node needs CONTROL links only to the voters of shard 0 and to the nodes with which it shares a
  *     shard. BULK links remain between all pairs, because any node may forward a request to any other. An

@@ -190,8 +190,7 @@ enum drmq_error split_decide_request(const struct broker *b,
         };
         enum drmq_error code = DRMQ_ERROR_NONE;
 
-        if (q->ties && q->n_partition_id == 2 &&
-            metadata->cluster.feature_level >= FEATURE_LEVEL_SPLITS) {
+        if (q->ties && q->n_partition_id == 2) {
                 split_write_ties(w, metadata, q->partition_id[0], q->partition_id[1]);
                 (void) snprintf(ret_text,
                                 SPLIT_PROBLEM_MAX,

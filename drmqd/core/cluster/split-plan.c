@@ -11,8 +11,6 @@
 #include "base/companions.h"
 #include "drmqd/core/cluster/classes.h"
 #include "drmqd/core/cluster/plan.h"
-#include "state/groups/settings/group-slots.h"
-#include "state/groups/settings/group-stored.h"
 #include "state/groups/settings/queues.h"
 
 static int id_compare(const void *a, const void *b) {
@@ -166,74 +164,9 @@ unsigned split_count_replicas(const struct cluster *c, uint64_t node_id) {
         return n;
 }
 
-/* Whether the split would give the group more shards than its concurrency. Before shards had slots, each could
- * lease one message. */
-static bool exceeds_concurrency(const struct state *metadata,
-                                const char *group,
-                                uint64_t parent,
-                                const uint64_t *ids,
-                                size_t n) {
-        const uint32_t limit = stored_get(metadata, group, DRMQ_GROUP_CONCURRENCY).value;
-        bool is_used[SHARD_NUMBER_MAX + 1] = {}, goes = false;
-        uint32_t n_shards = 1; /* the child */
-
-        if (limit == 0 || limit == DRMQ_GROUP_OFF ||
-            metadata->cluster.feature_level >= FEATURE_LEVEL_SLOTS)
-                return false;
-        for (const struct group_config *c = stored_first_topic(metadata, group); c;
-             c = stored_next_topic(c)) {
-                const struct topic_partition *first =
-                        state_topic_partition(metadata, stored_topic_id(c));
-
-                for (uint32_t i = 0; first && i < first->topic->n_partitions; i++) {
-                        const struct topic_partition *tp = first->topic->partitions[i];
-                        const struct split *x = split_of_parent(&metadata->cluster, tp->shard);
-                        const uint64_t shard =
-                                x && split_has_partition(x, tp->id) ? x->child : tp->shard;
-
-                        if (bsearch(&tp->id, ids, n, sizeof(*ids), id_compare))
-                                goes = true;
-                        else if (!is_used[shard]) {
-                                is_used[shard] = true;
-                                n_shards++;
-                        }
-                }
-        }
-        return goes && is_used[parent] && n_shards > limit;
-}
-
-static enum drmq_error check_groups(const struct state *metadata,
-                                    uint64_t parent,
-                                    const uint64_t *ids,
-                                    size_t n,
-                                    char *problem) {
-        const char *previous = "";
-
-        MAP_FOREACH(&metadata->group_configs, i) {
-                const char *group = CONTAINER_OF(i, struct group_config, by_key)->group;
-
-                if (!streq(group, previous) && exceeds_concurrency(metadata, group, parent, ids, n))
-                        return reject(
-                                problem,
-                                DRMQ_ERROR_NOT_PERMITTED,
-                                "Group %s would be on more shards than its concurrency allows; "
-                                "raise the concurrency, or move all of its topics together",
-                                group);
-                previous = group;
-        }
-        return DRMQ_ERROR_NONE;
-}
-
 static enum drmq_error check_parent(const struct cluster *c, uint64_t number, char *problem) {
         const struct cluster_shard *parent = number > 0 ? cluster_shard(c, number) : NULL;
 
-        if (c->feature_level < FEATURE_LEVEL_SPLITS)
-                return reject(
-                        problem,
-                        DRMQ_ERROR_NOT_PERMITTED,
-                        "Partitions cannot move until the cluster is at feature level %u (see "
-                        "drmqctl nodes)",
-                        FEATURE_LEVEL_SPLITS);
         if (!parent)
                 return reject(problem,
                               DRMQ_ERROR_INVALID_ARGUMENT,
@@ -305,9 +238,6 @@ enum drmq_error split_plan(const struct state *metadata,
                 return code;
         if (split_close(metadata, order->parent, order->ids, order->n_ids, &ids, &n) < 0)
                 return reject(ret_problem, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
-        code = check_groups(metadata, order->parent, ids, n, ret_problem);
-        if (code != DRMQ_ERROR_NONE)
-                return code;
 
         *ret_child = split_next_shard_number(c);
         split_write_plan(w,

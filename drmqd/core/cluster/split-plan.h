@@ -52,8 +52,8 @@ struct split_order {
 
 /* Validates @order against the applied state of shard 0, and writes the operation that begins the split. After an
  * error it has written nothing, and @ret_problem has a sentence for the user.
- * Return: NONE; BUSY the parent is being created or split; NOT_PERMITTED the feature level is too low, or a group's
- * concurrency cannot be divided further; TOO_MANY a limit on shards; INVALID_ARGUMENT; NO_MEMORY. */
+ * Return: NONE; BUSY the parent is being created or split; TOO_MANY a limit on shards;
+ * INVALID_ARGUMENT; NO_MEMORY. */
 enum drmq_error split_plan(const struct state *metadata,
                            const struct split_order *order,
                            struct byte_writer *w,

@@ -201,9 +201,7 @@ uint64_t splitter_reserve_bytes(const struct broker *b) {
         const struct cluster *c = &broker_metadata_state(b)->cluster;
         const uint64_t n_bytes = b->shard_config.reserve_bytes;
 
-        return n_bytes > 0 && c->nodes.n_nodes > 1 && c->feature_level >= FEATURE_LEVEL_SPLITS
-                       ? MAX(n_bytes, 2 * working_bytes(b))
-                       : n_bytes;
+        return n_bytes > 0 && c->nodes.n_nodes > 1 ? MAX(n_bytes, 2 * working_bytes(b)) : n_bytes;
 }
 
 /* Whether a part of the shard could move to a node that has no replica of it. */

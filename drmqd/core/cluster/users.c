@@ -92,14 +92,6 @@ static enum drmq_error change_user(const struct change *c) {
 
         if (is_new && c->user)
                 return reject(c, DRMQ_ERROR_USER_EXISTS, "User %s already exists", q->user);
-        if (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL &&
-            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_CREDENTIALS)
-                return reject(
-                        c,
-                        DRMQ_ERROR_UNKNOWN_TYPE,
-                        "Setting a SCRAM credential needs feature level %u. Upgrade all nodes, or "
-                        "use drmqctl users passwd",
-                        FEATURE_LEVEL_CREDENTIALS);
         if (q->role >= _ROLE_MAX)
                 return reject(c, DRMQ_ERROR_INVALID_ARGUMENT, "Unknown role");
 
@@ -123,13 +115,6 @@ static enum drmq_error validate_rule(const struct change *c, const Drmq__Proto__
         if (rule->resource >= _RESOURCE_MAX || rule->rights == 0 || rule->rights > RIGHTS_ALL)
                 return reject(
                         c, DRMQ_ERROR_INVALID_ARGUMENT, "A rule has an unknown resource or right");
-        if (rule->resource == RESOURCE_TRANSACTION &&
-            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_TRANSACTIONS)
-                return reject(
-                        c,
-                        DRMQ_ERROR_UNKNOWN_TYPE,
-                        "Rules for transactional ids need feature level %u. Upgrade all nodes",
-                        FEATURE_LEVEL_TRANSACTIONS);
         if (!access_pattern_is_valid((enum access_resource) rule->resource, rule->pattern))
                 return reject(
                         c,
@@ -187,11 +172,6 @@ static enum drmq_error validate_limit(const struct change *c) {
 
         grants_add_acls(&grants, &c->state->acls, (struct acl_client){ .user = c->user->name });
 
-        if (broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_LIMITED_TOKENS)
-                return reject(c,
-                              DRMQ_ERROR_UNKNOWN_TYPE,
-                              "A limited token needs feature level %u. Upgrade all nodes",
-                              FEATURE_LEVEL_LIMITED_TOKENS);
         if (!access_limit_is_valid(q->token_topic, q->token_right))
                 return reject(
                         c,
@@ -243,12 +223,6 @@ static enum drmq_error create_token(const struct change *c) {
                 .is_key = q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_KEY_CREATE,
         };
 
-        if (token.is_key &&
-            broker_metadata_state(c->broker)->cluster.feature_level < FEATURE_LEVEL_ACCESS_KEYS)
-                return reject(c,
-                              DRMQ_ERROR_UNKNOWN_TYPE,
-                              "An access key needs feature level %u. Upgrade all nodes",
-                              FEATURE_LEVEL_ACCESS_KEYS);
         if (q->token_id == 0 || access_find_token(c->state, q->token_id) ||
             q->token_hash.len != sizeof(token.hash) || q->lifetime_ms > TOKEN_LIFETIME_MS_MAX)
                 return reject(c,
@@ -285,18 +259,7 @@ static bool may_add_user(const Drmq__Proto__AccessChangeRequest *q) {
                                     q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_CREDENTIAL));
 }
 
-static bool has_level(const struct broker *b) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ACCESS;
-}
-
 static enum drmq_error validate_outside(const struct change *c) {
-        const unsigned level = outside_user_level(c->q->user);
-
-        if (broker_metadata_state(c->broker)->cluster.feature_level < level)
-                return reject(c,
-                              DRMQ_ERROR_UNKNOWN_TYPE,
-                              "This outside user needs feature level %u. Upgrade all nodes",
-                              level);
         /* A credential of the cluster would still work after the provider has disabled the user. */
         if (c->q->verifier.len > 0 || c->q->token_hash.len > 0)
                 return reject(
@@ -383,7 +346,7 @@ bool users_plan_first_admin(const struct broker *b, struct byte_writer *w) {
                                  .role = ROLE_ADMIN,
                                  .verifier_bytes = ACCESS_VERIFIER_BYTES };
 
-        if (!has_level(b) || !auth_lacks_first_admin(b))
+        if (!auth_lacks_first_admin(b))
                 return false;
         memcpy(u.verifier, &b->auth->first_admin_verifier, u.verifier_bytes);
         access_write_user(w, &u);
@@ -530,10 +493,7 @@ static bool fill_list(const struct access *state,
 }
 
 /* Returns false if the request has failed. */
-static bool list_acls(struct request *r,
-                      const Drmq__Proto__AccessListRequest *q,
-                      const char *only,
-                      struct rows *rows) {
+static bool list_acls(struct request *r, const char *only, struct rows *rows) {
         const struct map *entries = &auth_state(r->broker)->acls.entries;
         struct acl_client client = { .user = only };
 
@@ -553,13 +513,7 @@ static bool list_acls(struct request *r,
                 if (!only[0] || acl_names_client(e, &client))
                         acl_to_message(e, rows_add(rows));
         }
-        if (rows->n == 0 || q->knows_acls)
-                return true;
-        request_fail(
-                r,
-                DRMQ_ERROR_INVALID_ARGUMENT,
-                "Some permissions are ACLs, which this client cannot show. Use version 0.5.0 or later");
-        return false;
+        return true;
 }
 
 /* Returns false if there is no memory. */
@@ -596,7 +550,7 @@ void handle_access_list(struct request *r) {
                 if (r->conn->principal.key_expires_ms == 0 &&
                     grants_cluster_right(&grants, ROLE_ADMIN, RIGHT_DESCRIBE))
                         only = q->user;
-                if (!list_acls(r, q, only, &acls))
+                if (!list_acls(r, only, &acls))
                         return;
                 response.acl = (void *) acls.pointers;
                 response.n_acl = acls.n;
@@ -613,15 +567,6 @@ void handle_access_list(struct request *r) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
-        for (size_t i = 0; !q->knows_transactions && i < response.n_rule; i++)
-                if (response.rule[i]->resource == RESOURCE_TRANSACTION) {
-                        request_fail(
-                                r,
-                                DRMQ_ERROR_INVALID_ARGUMENT,
-                                "Some rules are for transactional ids, which this client cannot "
-                                "show. Use version 0.4.0 or later");
-                        return;
-                }
         response.caller = r->conn->principal.name;
         response.caller_note = (char *) (grants_groups_note(&grants, groups_note)[0]
                                                  ? groups_note

@@ -2,12 +2,10 @@
 #include "drmqd/core/front/login-outside.h"
 
 #include "base/alloc.h"
-#include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/conn/audit.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/issuer.h"
 #include "drmqd/core/front/login.h"
-#include "drmqd/core/node/route.h"
 
 /* A login ends well before the connection's time for it does. */
 #define WAIT_USEC (LOGIN_USEC - 3 * USEC_PER_SEC)
@@ -69,13 +67,6 @@ static void succeed(struct attempt *a) {
 
         if (lifetime_ms <= 0)
                 fail(a, DRMQ_ERROR_LOGIN_FAILED, "the token has expired");
-        else if (broker_metadata_state(a->broker)->cluster.feature_level <
-                 outside_user_level(t->user))
-                fail(a,
-                     decide_level_is_coming(a->broker, FEATURE_LEVEL_ISSUERS)
-                             ? DRMQ_ERROR_BUSY
-                             : DRMQ_ERROR_LOGIN_FAILED,
-                     "further issuers, and names that are not ASCII, need feature level 11; upgrade all nodes");
         else if (a->is_renewal && !streq(t->user, c->principal.name))
                 fail(a, DRMQ_ERROR_LOGIN_FAILED, "the new token is for another user");
         else if (conn_set_outside_user(c, t->user, t->groups, t->expires_ms, a->mechanism) < 0)
@@ -91,8 +82,7 @@ static void succeed(struct attempt *a) {
 
 /* Clients give up after a final error, so there is none while the settings may be about to change. */
 static bool is_catching_up(const struct broker *b) {
-        return decide_level_is_coming(b, FEATURE_LEVEL_OUTSIDE_USERS) ||
-               (!issuer_is_set(b) && b->stage == BROKER_STARTING);
+        return !issuer_is_set(b) && b->stage == BROKER_STARTING;
 }
 
 static void verify(struct attempt *a) {
@@ -114,10 +104,6 @@ static void verify(struct attempt *a) {
                 fail(a, DRMQ_ERROR_BUSY, "the node is starting; try again");
         else if (!issuer_is_set(b))
                 fail(a, DRMQ_ERROR_LOGIN_FAILED, "the node has no identity provider (oidc.issuer)");
-        else if (broker_metadata_state(b)->cluster.feature_level < FEATURE_LEVEL_OUTSIDE_USERS)
-                fail(a,
-                     DRMQ_ERROR_LOGIN_FAILED,
-                     "outside users need feature level 10; upgrade all nodes");
         else if (!has_keys)
                 fail(a, DRMQ_ERROR_NO_MEMORY, "the node is out of memory");
         else if (b->auth->n_password_jobs >= PASSWORD_JOBS_MAX)

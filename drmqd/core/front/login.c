@@ -311,8 +311,8 @@ static bool load_verifier(struct request *r) {
         if (k == -EAGAIN)
                 fail(r,
                      DRMQ_ERROR_BUSY,
-                     "The first administrator has not been created yet. All nodes must run this "
-                     "version and have auth.admin_password_file");
+                     "The first administrator has not been created yet. All nodes must have "
+                     "auth.admin_password_file");
         else if (k < 0)
                 fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
         return k >= 0;
@@ -504,7 +504,7 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
 
         conn_set_client_name(c, q->client_name);
         c->takes_hints = q->forwarded_for[0];
-        /* A gateway before version 0.6.0 does not say for whom it acts. */
+        /* With its own login, a gateway does not say for whom it acts. */
         if (c->takes_hints || streq(q->client_name, "drmq-gateway"))
                 (void) snprintf(c->forwarded,
                                 sizeof(c->forwarded),

@@ -124,25 +124,11 @@ static void need_partition(struct check *k, unsigned right, uint64_t id) {
         }
 }
 
-/* The gateway of a queue's worker may join the group of its steps, although it may not read them otherwise. From
- * FEATURE_LEVEL_LEADER_STEPS on, that group is given no messages. */
-static void need_leasing(struct check *k, uint64_t id) {
-        const struct topic_partition *tp =
-                is_settled(k, RIGHT_READ) ? NULL : state_topic_partition(metadata(k), id);
-        const char *queue = tp ? step_origin(tp->topic->name) : NULL;
-
-        if (!queue || !(grants_rights(&k->grants, RESOURCE_TOPIC, queue) & RIGHT_READ))
-                need_partition(k, RIGHT_READ, id);
-}
-
 /* A group on a partition. Reading needs the same right on the topic, and anything else must see it. */
 static void need_group(struct check *k, unsigned right, const char *group, uint64_t partition_id) {
         const struct topic_partition *tp;
 
-        if (right == RIGHT_READ && step_origin(group))
-                need_leasing(k, partition_id);
-        else
-                need_partition(k, right == RIGHT_READ ? RIGHT_READ : RIGHT_DESCRIBE, partition_id);
+        need_partition(k, right == RIGHT_READ ? RIGHT_READ : RIGHT_DESCRIBE, partition_id);
         if (is_settled(k, right))
                 return;
         tp = find_partition(k, partition_id);
@@ -157,7 +143,7 @@ static void need_group_id(struct check *k, uint64_t partition_id, uint64_t group
         const struct group *g;
         struct shard *s;
 
-        need_leasing(k, partition_id);
+        need_partition(k, RIGHT_READ, partition_id);
         if (is_settled(k, RIGHT_READ) || group_id == 0)
                 return;
         slot = cache_slot(k, partition_id, group_id);

@@ -268,28 +268,21 @@ static bool needs_message(const struct check *k, const struct request_type *row)
 }
 
 /* /health tells this to anyone. A gateway that has no login needs it for its own health check. */
-static void
-note_leaders(const struct broker *b, Drmq__Proto__Error *error, char text[static PERMIT_TEXT_MAX]) {
+static void note_leaders(const struct broker *b, Drmq__Proto__Error *error) {
         const struct shard *s = broker_leaderless_shard(b);
-        const size_t n = strlen(text);
 
-        if (s) /* gateways before version 0.5.0 search for this */
-                (void) snprintf(text + n,
-                                PERMIT_TEXT_MAX - n,
-                                ". Also, shard %" PRIu64 " has no leader",
-                                s->number);
         error->leaders = !s                            ? DRMQ__PROTO__LEADERS__LEADERS_KNOWN
                          : s->number == SHARD_METADATA ? DRMQ__PROTO__LEADERS__LEADERS_LACK_METADATA
                                                        : DRMQ__PROTO__LEADERS__LEADERS_LACK_DATA;
 }
 
-static void deny(struct request *r, char text[static PERMIT_TEXT_MAX]) {
+static void deny(struct request *r, const char *text) {
         Drmq__Proto__Error error;
 
         error_init(&error, r->broker, DRMQ_ERROR_NOT_PERMITTED, text);
         error.needs_login = login_may_help(r->conn);
         if (r->type == FRAME_SHARDS)
-                note_leaders(r->broker, &error, text);
+                note_leaders(r->broker, &error);
         request_fail_with(r, &error);
 }
 

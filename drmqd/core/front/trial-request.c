@@ -7,14 +7,6 @@
 #include "drmqd/core/front/request-table.h"
 #include "drmqd/core/node/route.h"
 
-/* A change that arrives now would wait for these, but the copy would never get them. */
-static bool lacks_metadata(const struct broker *b) {
-        const uint64_t level = broker_metadata_state(b)->cluster.feature_level;
-
-        return decide_level_is_coming(b, level + 1) ||
-               (level >= FEATURE_LEVEL_PLACEMENT && !decide_labels_are_current(b));
-}
-
 static void run(struct request *r, struct trial *t, uint32_t type) {
         const struct request_type *row =
                 request_type_find((uint16_t) MIN(type, (uint32_t) UINT16_MAX));
@@ -72,8 +64,8 @@ void handle_trial(struct request *r) {
         else if (t || !request_await_lead(r, handle_trial)) {
                 if (q->ends)
                         trial_end(b, t);
-                else if (!t)
-                        k = lacks_metadata(b) ? -EBUSY : trial_new(r->conn, q->id);
+                else if (!t) /* the copy would never get labels that are not logged yet */
+                        k = decide_labels_are_current(b) ? trial_new(r->conn, q->id) : -EBUSY;
                 if (k == -EBUSY)
                         request_fail(
                                 r, DRMQ_ERROR_BUSY, "The node is trying other changes; try again");

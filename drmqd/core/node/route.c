@@ -137,8 +137,8 @@ enum drmq_error broker_outcome(const struct shard *s, int error) {
                                                       : drmq_error_from_errno(error);
 }
 
-bool broker_logs_call(const struct broker *b, uint64_t call) {
-        return call != 0 && broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_CALLS;
+bool broker_logs_call(_unused_ const struct broker *b, uint64_t call) {
+        return call != 0;
 }
 
 enum drmq_error partition_bounds(const struct broker *b,

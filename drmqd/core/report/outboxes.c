@@ -127,8 +127,6 @@ static void log_report(struct broker *b, struct outbox *x) {
         const size_t slot = (size_t) (x - b->outboxes);
         struct shard *s = broker_metadata(b);
 
-        if (s->state->cluster.feature_level < FEATURE_LEVEL_OUTBOX_REPORTS)
-                return;
         if (x->received_usec >= x->log_period_end_usec) {
                 x->log_period_end_usec = x->received_usec + LOG_PERIOD_USEC;
                 x->n_logs = 0;

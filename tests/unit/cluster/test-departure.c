@@ -325,20 +325,3 @@ TEST(a_small_shard_is_verified_at_once, .timeout_sec = 60) {
         RUN_UNTIL(&f, 200 * USEC_PER_MSEC, has_members(&f, 2));
         cluster_fixture_done(&f);
 }
-
-TEST(an_older_node_is_not_waited_for, .timeout_sec = 60) {
-        struct cluster_fixture f;
-
-        cluster_fixture_init(&f, 1);
-        for (unsigned i = 0; i < f.n_servers; i++) {
-                f.servers[i].config.feature_level = FEATURE_LEVEL_VERIFY - 1;
-                sim_server_end(f.servers + i, /* power_cut= */ false, USEC_PER_MSEC);
-        }
-        fill(&f, IN_PACK);
-        REPLICA_FOREACH(&f, s)
-                if (s != leader_of(&f))
-                        prevent_repair(s);
-        set_replicas(&f, 2);
-        RUN_UNTIL(&f, USEC_PER_SEC, has_members(&f, 2));
-        cluster_fixture_done(&f);
-}

@@ -80,7 +80,7 @@ static struct roster *new_roster(struct lab *l) {
 struct setup {
         uint64_t seed;
         uint32_t n_partitions, n_shards;
-        uint64_t feature_level, batch_bytes_max, segment_bytes;
+        uint64_t batch_bytes_max, segment_bytes;
 };
 
 static void lab_begin(struct lab *l, usec_t round_trip_usec, struct setup setup) {
@@ -99,7 +99,6 @@ static void lab_begin(struct lab *l, usec_t round_trip_usec, struct setup setup)
                 s->speed =
                         (struct sim_disk_speed){ SYNC_USEC, SYNC_USEC, 10, 10, 100, 100, 100000 };
                 s->config.segment_bytes = setup.segment_bytes ?: s->config.segment_bytes;
-                s->config.feature_level = setup.feature_level;
                 s->config.batch_bytes_max = setup.batch_bytes_max ?: s->config.batch_bytes_max;
                 sim_server_start(s);
         }
@@ -554,19 +553,6 @@ TEST(a_chain_stops_at_the_buffer_and_survives_lost_state, .timeout_sec = 120) {
                 }
         }
         ASSERT_EQ(l.next_offset[0] + l.next_offset[1], l.n_sent);
-        lab_end(&l);
-}
-
-TEST(a_cluster_with_older_nodes_gets_no_chains) {
-        struct lab l;
-
-        lab_begin(&l, FAR_USEC, (struct setup){ .feature_level = ROSTER_LEVEL_CHAINS - 1 });
-        add_producer(&l, PRODUCER_CONFIG_DEFAULT);
-        (void) send_bulk(&l, 400);
-        add_consumer(&l, CONSUMER_CONFIG_DEFAULT);
-        (void) read_bulk(&l, /* first= */ 0);
-        for (unsigned i = 0; i < l.f.n_servers; i++)
-                ASSERT_NULL(l.f.servers[i].broker->chain_ends);
         lab_end(&l);
 }
 

@@ -186,26 +186,3 @@ TEST(a_young_cluster_is_set_as_soon_as_it_has_a_leader) {
                 end(&f);
         }
 }
-
-TEST(while_a_node_does_not_know_settings_there_are_none) {
-        struct cluster_fixture f;
-
-        cluster_fixture_init(&f, 5);
-        for (unsigned i = 0; i < CLUSTER_FIXTURE_NODES; i++) {
-                f.servers[i].config.feature_level = i == 2 ? FEATURE_LEVEL_SETTINGS - 1 : 0;
-                sim_server_wipe(f.servers + i, 0);
-        }
-        cluster_fixture_run(&f, 20 * USEC_PER_SEC);
-        ASSERT_EQ(broker_cluster(wait_leader(&f)->broker)->feature_level,
-                  FEATURE_LEVEL_SETTINGS - 1);
-        ASSERT_EQ(set(&f, KEY, "7"), DRMQ_ERROR_NOT_PERMITTED);
-        ASSERT_EQ(set(&f, KEY, "many"), DRMQ_ERROR_INVALID_ARGUMENT);
-        expect_all(&f, 1);
-
-        f.servers[2].config.feature_level = 0;
-        sim_server_end(f.servers + 2, /* power_cut= */ false, USEC_PER_SEC);
-        cluster_fixture_run(&f, 10 * USEC_PER_SEC);
-        ASSERT_EQ(set(&f, KEY, "7"), DRMQ_ERROR_NONE);
-        expect_all(&f, 7);
-        end(&f);
-}

@@ -102,7 +102,7 @@ static void produce(struct scene *x, unsigned i, unsigned n_batches) {
 }
 
 /* Each partition has messages in packs, and in the Raft log. */
-static void begin_with(struct scene *x, unsigned n_nodes, uint64_t feature_level) {
+static void begin_with(struct scene *x, unsigned n_nodes) {
         Drmq__Proto__BalanceChangeRequest pause = DRMQ__PROTO__BALANCE_CHANGE_REQUEST__INIT;
         struct broker_client c;
 
@@ -111,7 +111,6 @@ static void begin_with(struct scene *x, unsigned n_nodes, uint64_t feature_level
         FOREACH_SERVER(x, s) {
                 s->config.segment_bytes = UINT64_C(1) << 20;
                 s->config.reserve_bytes = UINT64_C(1) << 20;
-                s->config.feature_level = feature_level;
                 sim_server_wipe(s, USEC_PER_MSEC);
         }
         run(x, 3);
@@ -125,7 +124,7 @@ static void begin_with(struct scene *x, unsigned n_nodes, uint64_t feature_level
 }
 
 static void begin(struct scene *x) {
-        begin_with(x, CLUSTER_FIXTURE_NODES, /* feature_level= */ 0);
+        begin_with(x, CLUSTER_FIXTURE_NODES);
 }
 
 static enum stage stage_on(const struct sim_server *s) {
@@ -527,7 +526,7 @@ static void split_while_members_change(void) {
         struct sim_server *absent;
         struct scene x;
 
-        begin_with(&x, CLUSTER_FIXTURE_NODES + 1, /* feature_level= */ 0);
+        begin_with(&x, CLUSTER_FIXTURE_NODES + 1);
         q.shard = PARENT;
         q.replicas = CLUSTER_FIXTURE_NODES;
         ASSERT_EQ(ask(&x, SHARD_METADATA, FRAME_SHARD_CHANGE, &q), 0);
@@ -651,7 +650,7 @@ TEST(a_node_is_removed_at_each_stage, .timeout_sec = 300) {
                 struct sim_server *s;
                 struct scene x;
 
-                begin_with(&x, CLUSTER_FIXTURE_NODES + 1, /* feature_level= */ 0);
+                begin_with(&x, CLUSTER_FIXTURE_NODES + 1);
                 s = leader(&x, PARENT);
                 s->may_be_removed = true;
                 q.node_id = s->number;
@@ -831,32 +830,6 @@ TEST(a_fenced_partition_gets_no_letter_in_a_dead_letter_topic_that_is_newer_than
         ASSERT_EQ(count_letters(&x), 1);
         broker_client_end(&c);
         finish(&x);
-}
-
-TEST(a_split_needs_its_feature_level) {
-        struct scene x;
-
-        begin_with(&x, CLUSTER_FIXTURE_NODES, FEATURE_LEVEL_SPLITS - 1);
-        ASSERT_EQ(split(&x, PARENT, 2, 2), DRMQ_ERROR_NOT_PERMITTED);
-        cluster_fixture_done(&x.f);
-}
-
-TEST(an_upgraded_cluster_with_partitions_is_not_spread_until_its_operator_agrees) {
-        for (unsigned is_upgraded = 0; is_upgraded < 2; is_upgraded++) {
-                const struct cluster_setting *setting;
-                struct scene x;
-
-                begin_with(&x, CLUSTER_FIXTURE_NODES, is_upgraded ? FEATURE_LEVEL_SPLITS - 1 : 0);
-                FOREACH_SERVER(&x, s) {
-                        s->config.feature_level = 0;
-                        sim_server_end(s, /* power_cut= */ false, USEC_PER_SEC);
-                }
-                run(&x, 10);
-                ASSERT_GE(metadata(&x)->cluster.feature_level, FEATURE_LEVEL_SPLITS);
-                setting = cluster_setting(&metadata(&x)->cluster, "cluster.spread_after");
-                ASSERT_STREQ(setting ? setting->value : "unset", is_upgraded ? "off" : "unset");
-                cluster_fixture_done(&x.f);
-        }
 }
 
 TEST(a_parent_that_was_recovered_from_before_the_split_is_reported_and_can_be_released) {
