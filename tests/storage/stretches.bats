@@ -70,19 +70,6 @@ holds_all() { # [OPTION]...
         [ "$(all_of table | xargs)" = 'value-0 value-2 value-3 newer' ]
 }
 
-@test "clean status ends with the age of deleted messages and the size of the older packs" {
-        cluster_start 1 "${small[@]}"
-        drmqctl topics create stream
-        drmqctl topics create jobs --cleanup acked --group workers
-        drmq-send jobs secret
-        stream 1 5000 | drmq-send stream
-        drmq-recv jobs -g workers -e
-        wait_until prints_nothing all_of jobs
-        drmqctl clean --wait
-        cleaner '.deleted_age_usec > 0 and .old_pack_bytes == 0 and .store_bytes > 0'
-        drmqctl clean status | awk -F '\t' 'NF != 12 || $11 == 0 || $12 != 0 { exit 1 }'
-}
-
 @test "--dir, a backup and a salvage without the manifest have every message, in the order of the log" {
         cluster_start 1 "${small[@]}"
         fill

@@ -168,6 +168,7 @@ serves_store() { # NODE
         has_all
         has_notes() { drmqctl clean status --json | jq -e '.packs == 4 and .old_pack_bytes > 0 and .deleted_age_usec > 0'; }
         wait_until has_notes
+        drmqctl clean status | awk -F '\t' 'NF != 12 || $11 == 0 || $12 == 0 { exit 1 }'
         drmqctl clean --wait
         has_all
         run ! grep -l finished "$data"/shard-1/*.pack
