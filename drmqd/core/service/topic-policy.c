@@ -18,10 +18,6 @@ static_assert(SETTING_MESSAGE_BYTES_MAX == MESSAGE_BYTES_MAX, "the warning names
 
 /* ---- Settings ---- */
 
-bool has_topic_configs(const struct broker *b) {
-        return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_TOPIC_CONFIGS;
-}
-
 static bool needs_compaction(uint32_t tag) {
         return tag < TOPIC_SETTINGS && (topic_setting_def(tag)->flags & SETTING_COMPACTION);
 }
@@ -42,10 +38,8 @@ static const char *apply_setting(struct topic_draft *d, const Drmq__Proto__Topic
         return NULL;
 }
 
-const char *policy_change(_unused_ const struct broker *b,
-                          struct topic_draft *d,
-                          Drmq__Proto__TopicSetting *const *settings,
-                          size_t n) {
+const char *
+policy_change(struct topic_draft *d, Drmq__Proto__TopicSetting *const *settings, size_t n) {
         const bool was_tiered = policy_is_tiered(&d->policy);
         uint64_t *values = d->policy.values;
         bool is_compacted;
@@ -124,7 +118,7 @@ bool policy_await_bucket(struct request *r,
             broker_refusal(r->broker, broker_metadata(r->broker)) != DRMQ_ERROR_NONE)
                 return false;
         topic_draft_init(&d, t);
-        return !policy_change(r->broker, &d, settings, n) && policy_is_tiered(&d.policy) &&
+        return !policy_change(&d, settings, n) && policy_is_tiered(&d.policy) &&
                request_await_bucket(r, handler);
 }
 

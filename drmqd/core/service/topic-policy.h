@@ -7,13 +7,9 @@
 #include "drmqd/core/service/produce-open.h"
 #include "state/topics/topic-configs.h"
 
-/* Whether the cluster is at FEATURE_LEVEL_TOPIC_CONFIGS. */
-bool has_topic_configs(const struct broker *b);
 /* Changes @d by the settings of a request. Returns NULL, or why the result is not valid. */
-const char *policy_change(const struct broker *b,
-                          struct topic_draft *d,
-                          Drmq__Proto__TopicSetting *const *settings,
-                          size_t n);
+const char *
+policy_change(struct topic_draft *d, Drmq__Proto__TopicSetting *const *settings, size_t n);
 /* Logs a limit of the topic that will not work as its author expects. */
 void policy_warn(const struct broker *b, const char *topic, const struct topic_draft *d);
 /* Returns why the request may not change a topic whose configs disagree with its settings, or NULL. */

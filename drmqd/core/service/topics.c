@@ -710,7 +710,7 @@ write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto_
                 d.policy.values[POLICY_RETENTION_MS] = kind->retention_ms;
         if (kind && kind->holds_work)
                 d.policy.values[POLICY_CLEANUP] = CLEANUP_ACKED;
-        if (policy_change(c->broker, &d, t->setting, t->n_setting))
+        if (policy_change(&d, t->setting, t->n_setting))
                 return;
         (void) redrive_set_owner(
                 c->broker, &d, t->setting, t->n_setting, owner_of(&c->author, c->author_groups));
@@ -800,7 +800,7 @@ static void change_alter(struct change *c, struct byte_writer *w) {
 
         n = q->partitions == 0 && q->n_setting > 0 ? t->n_partitions : q->partitions;
         topic_draft_init(&d, t);
-        c->invalid_settings = policy_check_repair(t, q) ?: declared_check(t->name, q->setting, q->n_setting) ?: policy_change(c->broker, &d, q->setting, q->n_setting)
+        c->invalid_settings = policy_check_repair(t, q) ?: declared_check(t->name, q->setting, q->n_setting) ?: policy_change( &d, q->setting, q->n_setting)
                                       ?: redrive_set_owner(c->broker,
                                                            &d,
                                                            q->setting,
@@ -1700,7 +1700,7 @@ static bool settings_are_valid(struct request *r, const Drmq__Proto__NewTopic *t
 
         topic_draft_init(&d, /* t= */ NULL);
         problem = declared_check(t->name, t->setting, t->n_setting)
-                          ?: policy_change(r->broker, &d, t->setting, t->n_setting);
+                          ?: policy_change(&d, t->setting, t->n_setting);
         if (!problem && r->conn)
                 problem = redrive_set_owner(r->broker,
                                             &d,

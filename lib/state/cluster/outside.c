@@ -25,10 +25,3 @@ unsigned group_issuer(const char *name) {
 
         return issuer < 0 ? 0 : (unsigned) issuer;
 }
-
-unsigned outside_user_level(const char *name) {
-        for (const char *p = name; *p; p++)
-                if ((unsigned char) *p >= 0x80)
-                        return FEATURE_LEVEL_ISSUERS;
-        return user_issuer(name) > 0 ? FEATURE_LEVEL_ISSUERS : FEATURE_LEVEL_OUTSIDE_USERS;
-}

@@ -18,5 +18,3 @@ const char *issuer_section(unsigned issuer);
 /* Returns the issuer whose prefix @name has, or -1. */
 int user_issuer(const char *name);
 unsigned group_issuer(const char *name);
-/* The feature level that an outside user needs. */
-unsigned outside_user_level(const char *name);

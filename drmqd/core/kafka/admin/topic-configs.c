@@ -329,7 +329,7 @@ int kafka_change_topic_configs(struct kafka_call *call,
                 return -ENOMEM;
 
         topic_draft_init(&d, t);
-        problem = problem ?: policy_change(call->broker, &d, ret->settings, ret->n_settings);
+        problem = problem ?: policy_change(&d, ret->settings, ret->n_settings);
         if (problem)
                 kafka_item_fail(
                         call, item, KAFKA_INVALID_CONFIG, "Cannot set the configs: %s", problem);
