@@ -237,9 +237,11 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
         b->is_verified = l->result >= 0;
         b->is_limited = l->is_limited;
         b->end_usec = l->end_usec;
+        /* A cluster is found to be too old only after it has accepted the password. */
+        if (b->is_verified || l->result == -EOPNOTSUPP)
+                charge(l->host, &b->credential, /* is_refund= */ true);
         if (b->is_verified) {
                 (void) printable(b->name, sizeof(b->name), l->text);
-                charge(l->host, &b->credential, /* is_refund= */ true);
                 if (!is_key)
                         backend_make_room(b);
         } else

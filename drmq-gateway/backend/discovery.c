@@ -24,7 +24,7 @@ struct discovery {
         struct job job;
         char *brokers;
         char *found; /* by the job; NULL if it failed */
-        bool is_denied;
+        bool is_denied, is_too_old;
         bool is_listed; /* a node has listed the others, so the file is not needed */
         bool lacks_file;
         usec_t next_usec; /* of the job */
@@ -37,6 +37,9 @@ static void find_nodes(struct job *j, drmq_client *c) {
         const int r = drmq_nodes(c, &cluster);
         const char *ca = client_learned_ca(c);
 
+        if (r == -EOPNOTSUPP && !d->is_too_old)
+                log_warning("Cannot serve requests: %s", drmq_client_error(c));
+        d->is_too_old = r == -EOPNOTSUPP;
         d->is_denied = j->discards_client = r == -EPERM;
         if (r < 0 || (ca[0] && credential_share_ca(ca) < 0))
                 return;

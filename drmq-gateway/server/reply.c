@@ -211,8 +211,6 @@ unsigned http_status_of_errno(int error) {
         case EXDEV:
         case ENODEV:
                 return 422;
-        case EOPNOTSUPP:
-                return 501;
         case EPROTO:
         case EBADMSG:
                 return 502;
@@ -221,6 +219,7 @@ unsigned http_status_of_errno(int error) {
         case ECANCELED:
         case ENOMEM:
         case EILSEQ:
+        case EOPNOTSUPP: /* the cluster is too old, so the request can succeed after its upgrade */
                 return 503;
         case ETIMEDOUT:
                 return 504;

@@ -57,7 +57,6 @@ const char *sqs_code_of_status(unsigned status) {
         case 404:
                 return "QueueDoesNotExist";
         case 409:
-        case 501:
                 return "UnsupportedOperation";
         case 429:
                 return "RequestThrottled";
@@ -205,7 +204,7 @@ static void reply_problem(struct http_request *q, unsigned status, const char *d
         /* Some clients retry only 500, 502, 503 and 504, and Celery stops at any other status. */
         if (status == 429 || status == 507)
                 status = 503;
-        else if (status == 404 || status == 409 || status == 413 || status == 501)
+        else if (status == 404 || status == 409 || status == 413)
                 status = 400;
         (void) reply_error(q, status, code, detail);
 }

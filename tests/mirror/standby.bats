@@ -165,6 +165,27 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         done
 }
 
+@test "a cluster below feature level 14 is rejected, and the error names its side" {
+        local release=${DRMQ_RELEASES:?is set by make check-mirror} old=unix:$BATS_FILE_TMPDIR/old/socket
+
+        release=${release##* }
+        rm -rf "$(drmqd_dir old)"
+        PATH=$release/build/bin:$PATH start_drmqd_as old --set cluster.feature_level=13
+        A=$old a "$release/build/bin/drmq-send" "$topic" old
+        for from in "drmq://$old" "$(cat "$(drmqd_dir old)/address")"; do
+                run_timeout drmq-mirror --from "$from" -b "$B" --topics "$topic"
+                expect 1
+                says "Cannot read from $from: .*below feature level 14.*Upgrade all nodes"
+        done
+        run ! b drmqctl topics describe "$topic"
+
+        a drmq-send "$topic-new" new
+        B=$old mirror
+        expect 1
+        says 'Cannot use the target: .*below feature level 14.*Upgrade all nodes'
+        B=$old run ! b "$release/build/bin/drmqctl" topics describe "$topic-new"
+}
+
 @test "a running mirror follows splits of the source and of the target" {
         shard_of() { "$1" drmqctl topics describe "$topic" --json | jq ".partitions[$2].shard"; }
         has_moved() { [ "$(shard_of "$1" "$2")" != "$3" ]; }
