@@ -22,7 +22,7 @@ await scenario("topics", async (page) => {
   await shows(page.getByRole("main"), /stored at offset 0/);
 
   await shell(`drmq-send mail poison junk; drmq-recv mail -g workers -e --exec 'echo "<i>no recipient</i>" >&2; exit 100' 2>/dev/null`);
-  await go(page, "groups/workers/jobs?state=dead");
+  await go(page, "jobs/list?group=workers&state=dead");
   await shows(jobs, /exit status 100.*<i>no recipient<\/i>\s+poison.*junk/s);
   await shows(jobs, /Waiting 0\s*Running 0\s*Delayed 1\s*Retrying 0\s*Dead 2/);
   await fitsPhone(page, "jobs");
@@ -33,14 +33,14 @@ await scenario("topics", async (page) => {
   await act(page, entry(page, "0:1"), "Retry");
   await shows(jobs, /Job 0:1 queued again.*No dead jobs/s);
   await shell("drmq-send invoices --id 'invoice <4711>' a");
-  await go(page, "topics/invoices/job");
+  await go(page, "jobs/search");
   await page.getByLabel("Find a job by its id").fill("invoice <4711>");
   await page.keyboard.press("Enter");
   await shows(page.getByRole("main"), /invoice <4711>\s+waiting/);
-  await go(page, "topics/mail/job?job=0%3A1");
+  await go(page, "jobs/job/mail/0%3A1");
   await shows(region(page, "Details"), /0:3, first 0:1/);
   await shell("drmqctl topics delete invoices --yes");
-  await go(page, "groups/workers/jobs?state=dead");
+  await go(page, "jobs/list?group=workers&state=dead");
   await button(jobs, "Delayed 1").click();
   await shows(jobs, /priority 2.*<b>later<\/b>/s);
   await act(page, entry(page, "0:0"), "Run now");

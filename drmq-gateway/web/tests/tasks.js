@@ -41,13 +41,13 @@ await scenario("topics", async (page) => {
   assert.doesNotMatch(await letters.innerText(), /drmq-dead/);
   await fitsPhone(page, "task-letters");
 
-  await go(page, "groups/workers/dead-letters?topic=tasks");
+  await go(page, "jobs/list?topic=tasks&group=workers&state=dead");
   await eventually(async () => assert.deepEqual(await page.locator(".entry .problem").allInnerTexts(), lines));
   await shows(entry(page, "0:2").locator("header"), /^0:2\s+<b>welcome<\/b>/);
   await shows(entry(page, "0:3").locator("header"), /^0:3\s+shop.sync/);
   await fitsPhone(page, "task-jobs");
 
-  await go(page, "topics/tasks/batches");
+  await go(page, "jobs/batches?topic=tasks");
   const batches = region(page, "Batches");
   await shows(batches, /No batches/);
   await post(`${queue}/batches`, { jobs: [1, 2, 3, 4].map((n) => job("shop.resize", n)) }, { "Idempotency-Key": "1" });
