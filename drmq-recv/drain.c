@@ -192,8 +192,8 @@ find_declined(struct drain *d, const char *group, const char *topic, enum drmq_j
                                 return 1;
                         }
         }
-        /* An old node declines no job, and a deleted topic has none. */
-        return r >= 0 || r == -EOPNOTSUPP || r == -ENOENT ? 0 : check_failed(d, r);
+        /* A deleted topic has no jobs. */
+        return r >= 0 || r == -ENOENT ? 0 : check_failed(d, r);
 }
 
 int drain_finds_declined(struct drain *d, const char *group, const char *topic) {

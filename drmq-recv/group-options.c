@@ -11,29 +11,7 @@
 #define STORED                                                                                     \
         "Stored --%s=%s for all topics and workers of group %s, also after this command ends. "
 
-/* Returns the number of shards that have the worker's topics, or 0 if they cannot be listed. */
-static uint32_t count_shards(drmq_client *c, const struct subscription_config *config) {
-        const struct drmq_topic_info *topics;
-        bool is_seen[SHARDS_MAX] = {};
-        uint32_t n_shards = 0;
-        size_t n;
-
-        if (drmq_topics_list(c, &topics, &n) < 0)
-                return 0;
-        for (const struct drmq_topic_info *t = topics; t < topics + n; t++) {
-                bool is_read = false;
-
-                for (size_t i = 0; i < config->n_topics && !is_read; i++)
-                        is_read = topic_matches(config->topics[i], t->name);
-                for (size_t i = 0; is_read && i < t->n_partitions; i++) {
-                        n_shards += !is_seen[t->partitions[i].shard % SHARDS_MAX];
-                        is_seen[t->partitions[i].shard % SHARDS_MAX] = true;
-                }
-        }
-        return n_shards;
-}
-
-/* The worker can do without these warnings, and an older node has no stored settings. */
+/* The worker can do without these warnings. */
 static void warn_of_conflicts(drmq_client *c,
                               const struct share_config *config,
                               const struct drmq_group_setting *wanted) {
@@ -51,10 +29,6 @@ static void warn_of_conflicts(drmq_client *c,
                                     group_setting_defs[key].name,
                                     group_setting_format(text, stored + key),
                                     config->group);
-        if (wanted[DRMQ_GROUP_CONCURRENCY].value > 0 && !client_has_exact_concurrency(c))
-                group_warn_of_shards(config->group,
-                                     stored[DRMQ_GROUP_CONCURRENCY].value,
-                                     count_shards(c, &config->topics));
 }
 
 /* A change needs the manage right, so a worker requests none that would have no effect. */

@@ -1162,11 +1162,7 @@ static int run_shared(void) {
                 return r;
         if (arg_ordered)
                 return ordered_run(client, arg_brokers, arg_config.commit_usec, &arg_share);
-        r = arg_share.worker.ends_cancelled ? client_check_reports_cancelled(client) : 0;
-        if (r < 0 && r != -ECANCELED)
-                return connect_error(client, r, "Cannot use --end-cancelled");
-        if (r >= 0)
-                r = group_options_apply(client, &arg_share, arg_settings);
+        r = group_options_apply(client, &arg_share, arg_settings);
         if (r == -ECANCELED && interrupt_count() > 0)
                 return EXIT_DONE;
         return r < 0 ? r : share_run(client, &arg_share);

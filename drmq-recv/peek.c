@@ -358,7 +358,7 @@ int peek_finish(struct peek *p) {
                      r >= 0 && state <= DRMQ_JOB_RUNNING;
                      state++)
                         r = count_hidden(p, place, state, &n);
-                if (r < 0 && r != -EOPNOTSUPP)
+                if (r < 0)
                         log_warning("Cannot look for retried jobs: %s",
                                     drmq_client_error(p->client));
                 if (n > 0)

@@ -104,9 +104,9 @@ static void add_connection(struct output *o,
         output_text(o, c->method);
         output_number(o, c->age_usec);
         output_text(o, c->client_name[0] ? c->client_name : NULL);
-        output_number_if_known(o, rates->is_known, rates->n_requests);
-        output_number_if_known(o, rates->is_known, rates->received_bytes);
-        output_number_if_known(o, rates->is_known, rates->sent_bytes);
+        output_number(o, rates->n_requests);
+        output_number(o, rates->received_bytes);
+        output_number(o, rates->sent_bytes);
 }
 
 static int connections_list(char **args, size_t n_args, void *userdata) {

@@ -120,7 +120,7 @@ static int read_replicas(struct plan *p, const char **names, const uint64_t *sha
                         if (shards[i] == views[k].shard && !is_internal(KIND_TOPIC, names[i]))
                                 items_find(&p->present, KIND_TOPIC, names[i], KEY_REPLICAS)
                                         ->is_implied = SECTION(p, KIND_TOPIC, names[i])->is_foreign;
-        return r == -EOPNOTSUPP && p->wanted ? 0 : r;
+        return r;
 }
 
 /* Until it is promoted, a mirror gets its settings and schedules from its source. */
@@ -132,7 +132,7 @@ static int read_mirrors(struct plan *p) {
         for (size_t i = 0; i < n; i++)
                 if (!streq(mirrors[i].state, "promoted"))
                         FOREIGN_SECTION(p, KIND_TOPIC, mirrors[i].topic, true)->is_mirror = true;
-        return r == -EOPNOTSUPP ? 0 : MIN(r, 0);
+        return MIN(r, 0);
 }
 
 static int read_topics(struct plan *p) {

@@ -47,9 +47,6 @@ static int send_user(const struct plan *p, const struct change *c, size_t n) {
                         u.password = x->item->data;
                 }
         r = client_user_alter(p->view->client, name, &u);
-        if (r == -EOPNOTSUPP)
-                r = client_user_alter_in_parts(
-                        p->view->client, name, &u, /* quotas_are_first= */ is_own);
         if (r < 0 || !is_own || !u.sets_password)
                 return r;
         r = client_for_password(p->view->client, WANTED(p, c->item, KEY_PASSWORD), &next);

@@ -56,11 +56,6 @@ int plan_try(struct plan *p, struct items *conflicts, bool *ret_is_stale) {
         int r = client_trial_begin(c), result = 0;
         unsigned n_errors = 0;
 
-        if (r == -EOPNOTSUPP) {
-                log_warning(
-                        "The cluster is older than version 0.7.0, so it cannot validate the changes in advance");
-                return 0;
-        }
         if (r < 0)
                 return connect_error(c, r, "Cannot validate the changes");
         p->is_trial = true;

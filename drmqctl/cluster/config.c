@@ -149,25 +149,6 @@ static void tell_who_does_not_follow(drmq_client *c, const char *name) {
         tell_own(c, node_id, name);
 }
 
-/* Rewrites a size such as "10 gb" as "10gB". The cluster stores the text, and older nodes ignore a
- * size that has a space or a lowercase "b". */
-static void respell_size(char *value) {
-        uint64_t n_bytes;
-        char *to = value;
-
-        if (parse_size(value, &n_bytes) < 0)
-                return;
-
-        for (const char *p = value; *p; p++)
-                if (*p == 'b')
-                        *to++ = 'B';
-                else if (*p == 'I')
-                        *to++ = 'i';
-                else if (*p != ' ')
-                        *to++ = *p;
-        *to = 0;
-}
-
 /* Whether the setting takes away the rights of the client that makes it. */
 static bool restricts_caller(drmq_client *c, const char *key, const char *value) {
         const struct drmq_caller_info *caller;
@@ -191,7 +172,6 @@ static int config_set(char **args, size_t n_args, void *userdata) {
                 return EXIT_USAGE;
         }
 
-        respell_size(args[1]);
         is_restricted = restricts_caller(v->client, args[0], args[1]);
         if (streq(args[0], "auth.anonymous") && word_is(args[1], "none"))
                 warn_of_suspended_schedules(v->client, "anonymous");

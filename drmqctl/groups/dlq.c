@@ -384,8 +384,8 @@ static int named_compare(const void *key, const struct map_node *n) {
         return CMP(a->partition, b->partition) ?: CMP(a->offset, b->offset);
 }
 
-/* A letter does not contain its job's id, so that comes from the list of dead jobs. If a node is too old for the list, or
- * the user may not see it, the ids are unknown. */
+/* A letter does not contain its job's id, so that comes from the list of dead jobs. If the user may not see the
+ * list, the ids are unknown. */
 static void load_ids(struct show *s) {
         struct job_list_extras extras = {};
         struct drmq_job_cursor cursor = {};

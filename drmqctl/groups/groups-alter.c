@@ -35,14 +35,11 @@ static int parse_setting(const struct options *o, int id, const char *value) {
 
 /* Return: 0; negative errno, logged. */
 static int warn_of_limits(const struct view *v, const char *group) {
-        struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
         const struct drmq_groups_survey *survey;
         bool reads_queue = false;
         int r;
 
-        r = drmq_group_settings(v->client, group, settings, ELEMENTSOF(settings));
-        if (r >= 0)
-                r = drmq_groups_survey(v->client, group, /* wait_usec= */ 0, &survey);
+        r = drmq_groups_survey(v->client, group, /* wait_usec= */ 0, &survey);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe group %s", group);
 
@@ -59,10 +56,6 @@ static int warn_of_limits(const struct view *v, const char *group) {
                 log_info("Group %s does not read topic %s yet; the settings apply when it does",
                          group,
                          arg_queue);
-        if (!client_has_exact_concurrency(v->client))
-                group_warn_of_shards(group,
-                                     settings[DRMQ_GROUP_CONCURRENCY].value,
-                                     group_n_shards(survey->queues, survey->n_queues));
         return 0;
 }
 
@@ -122,7 +115,7 @@ int group_setting_rows(const struct view *v,
         int r;
 
         r = drmq_group_settings(v->client, group, settings, ELEMENTSOF(settings));
-        if (r < 0 && r != -EOPNOTSUPP)
+        if (r < 0)
                 return connect_error(v->client, r, "Cannot get the settings of group %s", group);
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, ret) < 0)
                 return log_oom();
@@ -137,17 +130,10 @@ int group_setting_rows(const struct view *v,
                 output_text(*ret, group_setting_defs[s->key].name);
                 output_text(*ret, group_setting_format(text, s));
                 output_text(*ret, group_source_name(s->source));
-                (void) snprintf(text,
-                                sizeof(text),
-                                "%s %" PRIu32 " shards",
-                                s->key == DRMQ_GROUP_CONCURRENCY && s->value < n_shards &&
-                                                !client_has_exact_concurrency(v->client)
-                                        ? "exceeded: 1 on each of"
-                                        : "divided among",
-                                n_shards);
+                (void) snprintf(text, sizeof(text), "divided among %" PRIu32 " shards", n_shards);
                 output_text(*ret, is_divided ? text : NULL);
         }
-        r = r < 0 ? 0 : client_configured_queues(v->client, group, put_queue, *ret);
+        r = client_configured_queues(v->client, group, put_queue, *ret);
         return r < 0 ? connect_error(v->client, r, "Cannot get the settings of group %s", group)
                      : 0;
 }

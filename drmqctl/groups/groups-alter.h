@@ -5,7 +5,7 @@
 
 #include "drmqctl/view.h"
 
-/* Lists the stored settings of a group; none on an older node. @infos: its partitions, which stay valid.
+/* Lists the stored settings of a group. @infos: its partitions, which stay valid.
  * Return: 0; negative errno, logged. */
 int group_setting_rows(const struct view *v,
                        const char *group,

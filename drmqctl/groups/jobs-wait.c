@@ -141,7 +141,7 @@ static int print_summary(const struct wait *w, const struct queue_wait *q) {
         output_number(o, q->n_unfinished);
         output_number(o, q->n_dead);
         for (unsigned i = 0; i < _UNRUN_MAX; i++)
-                output_number_if_known(o, !q->lacks_unrun, q->n_unrun[i]);
+                output_number(o, q->n_unrun[i]);
         return view_show(w->view, o);
 }
 
@@ -277,7 +277,7 @@ static int find_unrecorded_end(const struct wait *w, const struct named_job *j, 
         const char *state;
         int r = client_list_runs(w->view->client, &f, 1, /* tail= */ NULL, &page);
 
-        if (r < 0 && r != -EOPNOTSUPP && r != -EPERM)
+        if (r < 0 && r != -EPERM)
                 return r;
         if (r >= 0 && page.n > 0 && page.runs->job.offset == j->position.offset &&
             (page.runs->end == RUN_DONE || page.runs->end == RUN_DEAD)) {

@@ -316,7 +316,7 @@ static void cannot_create(const struct view *v, const char *name, int r) {
         else if (r == -ENOENT && with)
                 log_error("Cannot create %s: the --with topic %s does not exist", name, with);
         else if (r == -EAGAIN || r == -ENOTCONN || r == -ETIMEDOUT || r == -ENODEV || r == -EPERM ||
-                 r == -EACCES || r == -EINVAL) /* of the whole request */
+                 r == -EACCES || r == -EINVAL || r == -EOPNOTSUPP) /* of the whole request */
                 (void) connect_error(v->client, r, "Cannot create %s", name);
         else
                 (void) log_error_errno(r, "Cannot create %s: %m", name);
@@ -569,8 +569,7 @@ static void warn_of_moved_keys(drmq_client *c, const char *topic) {
                                 "Group %s has a limit per key, and most keys now map to another partition. New messages of a key can run before or beside its older ones until the group has finished those",
                                 previous);
         }
-        /* A node that is too old for the request has no such limits. */
-        if (r < 0 && r != -EOPNOTSUPP && r != -EPERM && r != -ENOENT)
+        if (r < 0 && r != -EPERM && r != -ENOENT)
                 log_warning("Cannot check whether a group relies on the order of keys: %s",
                             drmq_client_error(c));
 }

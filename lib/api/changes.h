@@ -5,8 +5,8 @@
  * Changes that cannot undo, or mix with, a simultaneous one. libdrmq does not export these functions.
  *
  * A change that is computed from an earlier read carries the version that was read. If the object has another version
- * by then, the call changes nothing and returns -EREMCHG, and its caller starts over with the read. Version 0, which
- * is what nodes before version 0.7.0 report, is not checked.
+ * by then, the call changes nothing and returns -EREMCHG, and its caller starts over with the read. Version 0 is
+ * not checked.
  */
 
 #include "drmq.h"
@@ -39,19 +39,12 @@ struct user_change {
         const uint64_t *limits; /* by enum drmq_quota; 0 removes a quota */
 };
 
-/* Makes the whole change or none of it. If it has more than one of role, password and quotas, a node before version
- * 0.8.0 changes nothing. The result is then -EOPNOTSUPP, or -EPERM if the caller is not an administrator. */
+/* Makes the whole change or none of it. */
 int client_user_alter(drmq_client *c, const char *user, const struct user_change *u);
-/* For such a node: changes the role, the password and the quotas in turn. An error names the parts that were changed. */
-int client_user_alter_in_parts(drmq_client *c,
-                               const char *user,
-                               const struct user_change *u,
-                               bool quotas_are_first);
 
 /* Between these two calls, the cluster only validates the client's changes of topics, group settings, schedules, users
  * and cluster-wide settings. Each change sees the effects of those before it. Other requests fail.
- * client_trial_begin() returns -EOPNOTSUPP for a node before version 0.7.0. If the trial was lost, as by a change of
- * leader, its requests and client_trial_end() return -EREMCHG. */
+ * If the trial was lost, as by a change of leader, its requests and client_trial_end() return -EREMCHG. */
 int client_trial_begin(drmq_client *c);
 int client_trial_end(drmq_client *c);
 

@@ -37,14 +37,8 @@ bool client_lacks_quorum(const drmq_client *c) {
 }
 
 bool client_denial_lacks_leader(const drmq_client *c) {
-        /* Nodes before version 0.5.0 report this only in the text. */
-        if (c->leaders == DRMQ__PROTO__LEADERS__LEADERS_UNSTATED)
-                return strstr(c->text, " has no leader");
-        return c->leaders != DRMQ__PROTO__LEADERS__LEADERS_KNOWN;
-}
-
-bool client_has_exact_concurrency(drmq_client *c) {
-        return roster_feature_level(c->roster) >= ROSTER_LEVEL_SLOTS;
+        return c->leaders == DRMQ__PROTO__LEADERS__LEADERS_LACK_METADATA ||
+               c->leaders == DRMQ__PROTO__LEADERS__LEADERS_LACK_DATA;
 }
 
 bool client_exceeds_transaction_timeout(const drmq_client *c) {

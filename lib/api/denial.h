@@ -18,8 +18,6 @@ void client_act_for(drmq_client *c, const char *address, struct gateway_hints *h
 /* A parked client keeps its connections, but gets no ready callbacks, so it costs the other clients of its loop
  * nothing. Unpark it before using it. */
 void client_park(drmq_client *c, bool is_parked);
-/* Whether the cluster keeps a group's concurrency on any number of shards. Call it after a request about the group. */
-bool client_has_exact_concurrency(drmq_client *c);
 
 /* Causes of the last error that its errno does not show. */
 

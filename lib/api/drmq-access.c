@@ -14,13 +14,6 @@
 #define CHANGE(name) DRMQ__PROTO__ACCESS_CHANGE__ACCESS_##name
 #define LIST(name) DRMQ__PROTO__ACCESS_LIST__ACCESS_##name
 
-/* A feature level that is too low has the same error code, and its message must be kept. */
-static int explain(drmq_client *c, int r) {
-        if (r == -EOPNOTSUPP && strstr(c->text, "requests of type"))
-                client_say(c, "the node does not support users and permissions; upgrade it");
-        return r;
-}
-
 static int change(drmq_client *c,
                   Drmq__Proto__AccessChange what,
                   const char *user,
@@ -28,8 +21,7 @@ static int change(drmq_client *c,
         q->change = what;
         q->user = (char *) user;
         q->call = client_new_call(c);
-        return explain(
-                c, client_call_to(c, ROSTER_SHARD_METADATA, FRAME_ACCESS_CHANGE, q, NULL, NULL));
+        return client_call_to(c, ROSTER_SHARD_METADATA, FRAME_ACCESS_CHANGE, q, NULL, NULL);
 }
 
 static int change_user(drmq_client *c,
@@ -89,50 +81,17 @@ _public_ int drmq_user_set_role(drmq_client *c, const char *user, enum drmq_role
         return change_user(c, CHANGE(ROLE), user, &(struct user_change){ .role = role });
 }
 
-int client_user_alter_in_parts(drmq_client *c,
-                               const char *user,
-                               const struct user_change *u,
-                               bool quotas_are_first) {
-        const struct {
-                bool is_given;
-                Drmq__Proto__AccessChange what;
-                const char *name;
-        } parts[] = {
-                { u->quotas && quotas_are_first, CHANGE(QUOTA), "quotas" },
-                { u->sets_role, CHANGE(ROLE), "role" },
-                { u->sets_password, CHANGE(PASSWORD), "password" },
-                { u->quotas && !quotas_are_first, CHANGE(QUOTA), "quotas" },
-        };
-        char changed[64], cause[sizeof(c->text)];
-        size_t n = 0;
-        int r = 0;
-
-        for (size_t i = 0; r >= 0 && i < ELEMENTSOF(parts); i++) {
-                if (!parts[i].is_given)
-                        continue;
-                r = change_user(c, parts[i].what, user, u);
-                if (r >= 0)
-                        n += (size_t) snprintf(changed + n,
-                                               sizeof(changed) - n,
-                                               "%s%s",
-                                               n > 0 ? " and " : "",
-                                               parts[i].name);
-        }
-        if (r < 0 && n > 0) {
-                memcpy(cause, c->text, sizeof(cause));
-                client_say(
-                        c,
-                        "the node is older than version 0.8.0, and had already changed the %s when the rest failed: %s",
-                        changed,
-                        cause);
-        }
-        return r;
-}
-
 int client_user_alter(drmq_client *c, const char *user, const struct user_change *u) {
-        /* Nodes of all versions can change a single part. */
-        if (u->sets_role + u->sets_password + (u->quotas != 0) <= 1)
-                return client_user_alter_in_parts(c, user, u, /* quotas_are_first= */ false);
+        if (!u->sets_role && !u->sets_password && u->quotas == 0)
+                return 0;
+        /* A single part may need fewer rights. */
+        if (u->sets_role + u->sets_password + (u->quotas != 0) == 1)
+                return change_user(c,
+                                   u->sets_role       ? CHANGE(ROLE)
+                                   : u->sets_password ? CHANGE(PASSWORD)
+                                                      : CHANGE(QUOTA),
+                                   user,
+                                   u);
         return change_user(c, CHANGE(USER_ALTER), user, u);
 }
 
@@ -191,7 +150,6 @@ static int
 change_acls(drmq_client *c, Drmq__Proto__AccessChange what, const struct drmq_acl *acls, size_t n) {
         Drmq__Proto__AccessChangeRequest q = DRMQ__PROTO__ACCESS_CHANGE_REQUEST__INIT;
         _cleanup_(mem_freep) Drmq__Proto__AccessAcl *rows = NULL, **pointers = NULL;
-        int r;
 
         assert_return(c && acls && n > 0, -EINVAL);
 
@@ -212,13 +170,7 @@ change_acls(drmq_client *c, Drmq__Proto__AccessChange what, const struct drmq_ac
         }
         q.acl = pointers;
         q.n_acl = n;
-        r = change(c, what, "", &q);
-        /* An older node rejects the empty user name. */
-        if (r < 0 && c->error_code == DRMQ_ERROR_INVALID_NAME) {
-                client_say(c, "the node does not support ACLs; upgrade it");
-                return -EOPNOTSUPP;
-        }
-        return r;
+        return change(c, what, "", &q);
 }
 
 _public_ int drmq_acl_add(drmq_client *c, const struct drmq_acl *acls, size_t n) {
@@ -284,7 +236,6 @@ _public_ int drmq_token_create_limited(drmq_client *c,
                 q.token_topic = (char *) limit->topic;
                 q.token_right = limit->right;
         }
-        /* An older node would ignore the new fields, but it rejects the new change. */
         q.change = limit ? CHANGE(TOKEN_LIMITED) : CHANGE(TOKEN_CREATE);
         q.token_hash = (ProtobufCBinaryData){ sizeof(hash), hash };
         return create(c, &q, user, label, lifetime_usec, text, ret_token, ret_id);
@@ -332,7 +283,7 @@ _public_ int drmq_token_revoke(drmq_client *c, uint64_t id) {
 
 struct listing {
         drmq_client *client;
-        bool failed, has_keys;
+        bool failed;
         struct drmq_caller_info *caller;
         struct drmq_user_info *users;
         struct drmq_rule *rules;
@@ -402,7 +353,6 @@ static int on_list(int r, const ProtobufCMessage *answer, void *userdata) {
                         return client_no_memory(l->client);
                 l->caller->signing_key = memcpy(key, m->caller_signing_key.data, AUTH_PROOF_BYTES);
         }
-        l->has_keys = m->n_token > 0 && m->token[0]->is_key;
         for (size_t i = 0; i < m->n_user; i++)
                 take_user(l, m->user[i]);
         for (size_t i = 0; i < m->n_acl; i++)
@@ -445,7 +395,7 @@ list(drmq_client *c, Drmq__Proto__AccessList what, const char *user, struct list
         q.knows_transactions = true;
         q.knows_acls = true;
         q.user = (char *) (user ?: "");
-        return explain(c, client_call(c, FRAME_ACCESS_LIST, &q, on_list, ret));
+        return client_call(c, FRAME_ACCESS_LIST, &q, on_list, ret);
 }
 
 _public_ int drmq_caller(drmq_client *c, const struct drmq_caller_info **ret) {
@@ -532,7 +482,7 @@ _public_ int drmq_keys_list(drmq_client *c,
         if (r < 0)
                 return r;
         *ret = l.tokens;
-        *ret_n = l.has_keys ? l.n_tokens : 0; /* an older node lists its tokens instead */
+        *ret_n = l.n_tokens;
         return 0;
 }
 

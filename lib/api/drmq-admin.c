@@ -16,7 +16,6 @@
 /* How many topics one request makes. */
 #define TOPICS_PER_REQUEST 10000u
 #define REPLICAS_MAX 7u
-#define REPLICAS_FEATURE_LEVEL 7u
 
 /* Return: 0, or what the error comes to, said. */
 static int client_check(drmq_client *c, const char *what, const Drmq__Proto__Error *e) {
@@ -164,17 +163,14 @@ static int create_some(struct results *rs, uint32_t n_partitions, struct topic_o
         return r < 0 || rs->n_repeated == 0 ? r : check_repeated(rs, n_partitions);
 }
 
-/* An older node would ignore the replica count, so this checks the feature level first. */
 static int check_placement(drmq_client *c, struct topic_options where) {
         if (where.with)
                 return client_check_topic_name(c, where.with);
-        if (where.n_replicas == 0 && !where.is_rack_aware)
-                return 0;
         if (where.n_replicas > REPLICAS_MAX) {
                 client_say(c, "a topic can have at most %u replicas", REPLICAS_MAX);
                 return -EINVAL;
         }
-        return client_check_level(c, REPLICAS_FEATURE_LEVEL, "replicas per topic");
+        return 0;
 }
 
 int client_topics_create(drmq_client *c,
@@ -412,7 +408,6 @@ static int on_topics(int r, const ProtobufCMessage *answer, void *userdata) {
                         return client_no_memory(ts->client);
                 take_settings(m->topic[i], ts->settings[ts->n++]);
         }
-        ts->feature_level = m->feature_level;
         ts->is_current = m->is_current;
         return 0;
 }

@@ -150,13 +150,6 @@ static int on_answer(int r, const ProtobufCMessage *answer, void *userdata) {
                        : client_no_memory(c);
 }
 
-/* Replaces the message of a node that does not know the request. */
-static int explain(drmq_client *c, int r) {
-        if (r == -EOPNOTSUPP)
-                client_say(c, "the leader of shard 0 runs a version that has no balancer");
-        return r;
-}
-
 _public_ int drmq_balance(drmq_client *c, const struct drmq_balance_info **ret) {
         Drmq__Proto__BalanceRequest m = DRMQ__PROTO__BALANCE_REQUEST__INIT;
         struct asking x = { .client = c };
@@ -168,7 +161,7 @@ _public_ int drmq_balance(drmq_client *c, const struct drmq_balance_info **ret) 
         client_forget(c);
         r = client_call_to(c, ROSTER_SHARD_METADATA, FRAME_BALANCE, &m, on_answer, &x);
         if (r < 0)
-                return explain(c, r);
+                return r;
 
         *ret = x.info;
         return 0;
@@ -183,13 +176,12 @@ static int change(drmq_client *c, Drmq__Proto__BalanceChange what, uint64_t shar
         m.change = what;
         m.shard = shard;
         m.call = client_new_call(c);
-        return explain(c,
-                       client_call_to(c,
-                                      ROSTER_SHARD_METADATA,
-                                      FRAME_BALANCE_CHANGE,
-                                      &m,
-                                      /* on_answer= */ NULL,
-                                      /* userdata= */ NULL));
+        return client_call_to(c,
+                              ROSTER_SHARD_METADATA,
+                              FRAME_BALANCE_CHANGE,
+                              &m,
+                              /* on_answer= */ NULL,
+                              /* userdata= */ NULL);
 }
 
 _public_ int drmq_balance_pause(drmq_client *c) {
@@ -246,14 +238,6 @@ static bool are_names(const char *const *names, size_t n) {
         return names && n > 0;
 }
 
-static int explain_replicas(drmq_client *c, int r) {
-        if (r == -EOPNOTSUPP)
-                client_say(
-                        c,
-                        "the replicas of a topic cannot be changed until every node runs this version (see drmqctl nodes)");
-        return r;
-}
-
 _public_ int drmq_topics_replicas(drmq_client *c,
                                   const char *const *names,
                                   size_t n,
@@ -271,7 +255,7 @@ _public_ int drmq_topics_replicas(drmq_client *c,
         m.n_topic = n;
         r = client_call_to(c, ROSTER_SHARD_METADATA, FRAME_REPLICAS, &m, on_replicas, &x);
         if (r < 0)
-                return explain_replicas(c, r);
+                return r;
 
         *ret = x.topics;
         return 0;
@@ -295,11 +279,10 @@ _public_ int drmq_topics_set_replicas(
         m.is_rack_aware = (flags & DRMQ_REPLICAS_RACK_AWARE) != 0;
         m.may_lower = (flags & DRMQ_REPLICAS_MAY_LOWER) != 0;
         m.call = client_new_call(c);
-        return explain_replicas(c,
-                                client_call_to(c,
-                                               ROSTER_SHARD_METADATA,
-                                               FRAME_REPLICAS_CHANGE,
-                                               &m,
-                                               /* on_answer= */ NULL,
-                                               /* userdata= */ NULL));
+        return client_call_to(c,
+                              ROSTER_SHARD_METADATA,
+                              FRAME_REPLICAS_CHANGE,
+                              &m,
+                              /* on_answer= */ NULL,
+                              /* userdata= */ NULL);
 }

@@ -683,8 +683,7 @@ int client_call_with(drmq_client *c,
         Drmq__Proto__TrialRequest trial = DRMQ__PROTO__TRIAL_REQUEST__INIT;
         int r;
 
-        /* Some changes first ask for the feature level. */
-        if (c->trial_id != 0 && type != FRAME_NODES) {
+        if (c->trial_id != 0) {
                 if (message_pack(message, &tried) < 0)
                         return client_no_memory(c);
                 trial.id = c->trial_id;
@@ -721,7 +720,7 @@ static int call_trial(drmq_client *c, uint64_t id, bool ends) {
         c->trial_id = 0;
         r = client_call_to(c, ROSTER_SHARD_METADATA, FRAME_TRIAL, &q, NULL, NULL);
         c->trial_id = r < 0 || ends ? 0 : id;
-        return r < 0 && c->error_code == DRMQ_ERROR_UNKNOWN_TYPE ? -EOPNOTSUPP : r;
+        return r;
 }
 
 int client_trial_begin(drmq_client *c) {

@@ -4,10 +4,8 @@
 #include <stdlib.h>
 
 #include "api/api.h"
-#include "api/topics.h"
 #include "proto/drmq.pb-c.h"
 
-#define FEATURE_LEVEL_NEEDED 8u
 #define POLL_USEC (50 * USEC_PER_MSEC)
 
 struct report {
@@ -101,11 +99,6 @@ static int ask(drmq_client *c,
         return r;
 }
 
-static int begin(drmq_client *c) {
-        client_forget(c);
-        return client_check_level(c, FEATURE_LEVEL_NEEDED, "the functions of cold storage");
-}
-
 _public_ int drmq_cold_status(drmq_client *c, const struct drmq_cold_info **ret) {
         assert_return(c && ret, -EINVAL);
 
@@ -160,7 +153,7 @@ static int pause_polling(drmq_client *c) {
         return r == -ETIMEDOUT ? 0 : r;
 }
 
-/* The request is repeated after each election, because below feature level 12 only a leader knows of a flush. */
+/* The request is repeated after each election, because the old leader may not have committed it. */
 static int run_stage(drmq_client *c, Drmq__Proto__ColdAction action, bool wait) {
         const struct drmq_cold_info *info = NULL;
         usec_t deadline_usec = client_deadline(c);
@@ -193,21 +186,15 @@ _public_ int drmq_cold_flush(drmq_client *c, bool wait) {
 
         assert_return(c, -EINVAL);
 
-        r = begin(c);
-        if (r >= 0)
-                r = run_stage(c, DRMQ__PROTO__COLD_ACTION__COLD_FLUSH, wait);
+        r = run_stage(c, DRMQ__PROTO__COLD_ACTION__COLD_FLUSH, wait);
         return r < 0 || !wait ? r : run_stage(c, DRMQ__PROTO__COLD_ACTION__COLD_CLEAN, wait);
 }
 
 _public_ int drmq_cold_take_over(drmq_client *c, const char *owner_id, bool force) {
         Drmq__Proto__ColdRequest m = DRMQ__PROTO__COLD_REQUEST__INIT;
-        int r;
 
         assert_return(c && owner_id, -EINVAL);
 
-        r = begin(c);
-        if (r < 0)
-                return r;
         m.action = DRMQ__PROTO__COLD_ACTION__COLD_TAKE_OVER;
         m.name = (char *) owner_id;
         m.force = force;
@@ -235,13 +222,9 @@ static bool split_key(const char *text, char **ret_key, uint64_t *ret_shard) {
 _public_ int drmq_cold_accept_loss(drmq_client *c, const char *key) {
         Drmq__Proto__ColdRequest m = DRMQ__PROTO__COLD_REQUEST__INIT;
         uint64_t shard;
-        int r;
 
         assert_return(c && key, -EINVAL);
 
-        r = begin(c);
-        if (r < 0)
-                return r;
         if (!split_key(key, &m.name, &shard)) {
                 client_say(c, "the key of an object has the form CLUSTER/SHARD/NAME");
                 return -EINVAL;

@@ -16,7 +16,7 @@ struct listing {
 };
 
 static struct client_rates rates_of(const Drmq__Proto__ClientRates *m) {
-        return m ? (struct client_rates){ m->requests, m->received_bytes, m->sent_bytes, true }
+        return m ? (struct client_rates){ m->requests, m->received_bytes, m->sent_bytes }
                  : (struct client_rates){};
 }
 
@@ -141,13 +141,9 @@ int client_list_traffic(drmq_client *c,
                         struct user_traffic_list *users,
                         struct node_connections *ret) {
         Drmq__Proto__ConnectionsRequest q = DRMQ__PROTO__CONNECTIONS_REQUEST__INIT;
-        int r;
 
         q.only_users = !ret;
-        r = client_call(c, FRAME_CONNECTIONS, &q, on_list, &(struct listing){ c, users, ret });
-        if (r == -EOPNOTSUPP)
-                client_say(c, "the node cannot list its connections; upgrade it");
-        return r;
+        return client_call(c, FRAME_CONNECTIONS, &q, on_list, &(struct listing){ c, users, ret });
 }
 
 _public_ int

@@ -37,12 +37,8 @@ static int on_status(int r, const ProtobufCMessage *answer, void *userdata) {
 
                 if (m->shard[i]->shard != window->shard)
                         continue;
-                if (!d) {
-                        client_say(
-                                w->client,
-                                "the node does not report its de-duplication window; upgrade drmqd");
-                        return -EOPNOTSUPP;
-                }
+                if (!d)
+                        return client_no_sense(w->client);
                 window->n_ids = d->n_ids;
                 window->max_ids = d->max_ids;
                 window->oldest_usec = d->oldest_ms * USEC_PER_MSEC;

@@ -18,18 +18,6 @@
 #define STATE(name) DRMQ__PROTO__MIRROR_STATE__MIRROR_##name
 #define ACTION(name) DRMQ__PROTO__MIRROR_ACTION__MIRROR_##name
 
-static int call(drmq_client *c,
-                enum frame_type type,
-                const void *message,
-                int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
-                void *userdata) {
-        const int r = client_call_to(c, ROSTER_SHARD_METADATA, type, message, on_answer, userdata);
-
-        if (r == -EOPNOTSUPP)
-                client_say(c, "mirrors" ROSTER_LEVEL_JOBS_ERROR);
-        return r;
-}
-
 /* ---- The list ---- */
 
 struct listing {
@@ -99,7 +87,8 @@ static int list(drmq_client *c, bool with_missing, const struct drmq_mirror **re
 
         client_forget(c);
         do {
-                const int r = call(c, FRAME_MIRRORS, &q, on_page, &l);
+                const int r =
+                        client_call_to(c, ROSTER_SHARD_METADATA, FRAME_MIRRORS, &q, on_page, &l);
 
                 if (r < 0)
                         return r;
@@ -179,7 +168,7 @@ static int refresh(struct promotion *p) {
 
         q.topic = (char **) p->topics;
         q.n_topic = p->n;
-        return call(p->client, FRAME_MIRRORS, &q, on_states, p);
+        return client_call_to(p->client, ROSTER_SHARD_METADATA, FRAME_MIRRORS, &q, on_states, p);
 }
 
 static int change(struct promotion *p, Drmq__Proto__MirrorAction action) {
@@ -201,7 +190,8 @@ static int change(struct promotion *p, Drmq__Proto__MirrorAction action) {
         q.action = action;
         q.change = pointers;
         q.n_change = p->n;
-        return call(p->client, FRAME_MIRROR_CHANGE, &q, on_states, p);
+        return client_call_to(
+                p->client, ROSTER_SHARD_METADATA, FRAME_MIRROR_CHANGE, &q, on_states, p);
 }
 
 static size_t count_below(const struct promotion *p, Drmq__Proto__MirrorState state) {

@@ -7,7 +7,7 @@
  * I1: A receive that is freed early stays in client.operations, without a reference to the client, until it has
  *     returned the messages that nobody will get.
  * I2: Otherwise, a send with an id or a receive is in client.operations only while its callback is due, because
- *     there can be thousands. A receive on an old cluster is always there, because it must be stepped.
+ *     there can be thousands.
  */
 
 #include <stdio.h>
@@ -105,10 +105,6 @@ static bool operation_is_idle(const drmq_operation *op) {
         return operation_result(op) != -EINPROGRESS && (!op->leaser || leaser_is_idle(op->leaser));
 }
 
-static struct receiver *operation_fallback(const drmq_operation *op) {
-        return op->leaser ? leaser_fallback(op->leaser) : NULL;
-}
-
 static const char *operation_error(const drmq_operation *op) {
         if (op->send)
                 return id_send_error(op->send);
@@ -125,8 +121,7 @@ static void operation_relink(void *userdata) {
 
         if (!op->send && !op->leaser)
                 return;
-        if (op->is_orphan || operation_fallback(op) ||
-            (op->on_ready && operation_result(op) != -EINPROGRESS)) {
+        if (op->is_orphan || (op->on_ready && operation_result(op) != -EINPROGRESS)) {
                 if (list_is_empty(&op->link))
                         list_append(&op->client->operations, &op->link);
         } else
@@ -139,8 +134,7 @@ bool operation_would_block(const drmq_operation *op) {
 
 static drmq_operation *operation_to_call(const drmq_client *c) {
         LIST_FOREACH(&c->operations, op, struct drmq_operation, link)
-                if ((operation_fallback(op) && receiver_has_work(operation_fallback(op))) ||
-                    (op->on_ready && operation_result(op) != -EINPROGRESS) ||
+                if ((op->on_ready && operation_result(op) != -EINPROGRESS) ||
                     (op->is_orphan && operation_is_idle(op)))
                         return op;
         return NULL;
@@ -155,10 +149,6 @@ bool operations_call(drmq_client *c) {
 
         if (!op)
                 return false;
-        if (operation_fallback(op))
-                receiver_step(operation_fallback(op));
-        if (operation_result(op) == -EINPROGRESS)
-                return true;
         if (op->is_orphan && operation_is_idle(op))
                 operation_destroy(op);
         else if (op->on_ready) {
@@ -191,18 +181,11 @@ _public_ int drmq_operation_set_ready_callback(drmq_operation *op,
 
 /* Runs the client until @op has finished. Every request has a deadline of its own. */
 static int operation_run(drmq_operation *op) {
-        for (;;) {
-                int r;
+        int r = 0;
 
-                LIST_FOREACH(&op->client->operations, other, struct drmq_operation, link)
-                        if (operation_fallback(other))
-                                receiver_step(operation_fallback(other));
-                if (operation_is_idle(op))
-                        return 0;
+        while (r >= 0 && !operation_is_idle(op))
                 r = client_run(op->client, USEC_INFINITY);
-                if (r < 0)
-                        return r;
-        }
+        return r;
 }
 
 _public_ int drmq_operation_wait(drmq_operation *op) {
@@ -429,12 +412,6 @@ int operation_send_once(drmq_client *c,
                 c, config, /* chain= */ NULL, options->partitioner, messages, priorities, n, ret);
 }
 
-int client_check_replace(drmq_client *c) {
-        if (c->roster && roster_feature_level(c->roster) >= ONCE_LEVEL_REPLACE)
-                return 0;
-        return client_check_level(c, ONCE_LEVEL_REPLACE, "jobs that replace others");
-}
-
 int operation_send_with_id(drmq_client *c,
                            const struct id_options *options,
                            const char *id,
@@ -633,17 +610,9 @@ void operation_stop_waiting(drmq_operation *op) {
                 leaser_cancel(op->leaser);
 }
 
-bool client_ends_receives(const drmq_client *c) {
-        return roster_feature_level(c->roster) >= ROSTER_LEVEL_RECEIVE;
-}
-
-bool client_has_queue_limits(const drmq_client *c) {
-        return roster_feature_level(c->roster) >= FEATURE_LEVEL_QUEUE_SETTINGS;
-}
-
 bool client_is_returning(const drmq_client *c) {
         LIST_FOREACH(&c->operations, op, struct drmq_operation, link)
-                if (op->is_orphan && !operation_fallback(op) && !operation_is_idle(op))
+                if (op->is_orphan && !operation_is_idle(op))
                         return true;
         return false;
 }
@@ -878,12 +847,10 @@ bool operation_awaits_start(const drmq_operation *op, size_t i) {
 }
 
 uint32_t operation_snoozes(const drmq_operation *op, size_t i) {
-        return operation_fallback(op) ? 0 : leaser_message(op->leaser, i)->n_snoozes;
+        return leaser_message(op->leaser, i)->n_snoozes;
 }
 
 struct run_text operation_job_id(const drmq_operation *op, size_t i) {
-        if (operation_fallback(op))
-                return (struct run_text){};
         return leaser_message(op->leaser, i)->job_id;
 }
 
@@ -902,7 +869,7 @@ int64_t message_due_ms(const drmq_message *m) {
 }
 
 bool operation_is_limited(const drmq_operation *op, size_t i) {
-        return !operation_fallback(op) && leaser_message(op->leaser, i)->is_limited;
+        return leaser_message(op->leaser, i)->is_limited;
 }
 
 const char *operation_warning(const drmq_operation *op) {

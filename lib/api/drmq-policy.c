@@ -12,60 +12,11 @@
 #include "base/alloc.h"
 #include "base/queue-config.h"
 
-/* FEATURE_LEVEL_POLICIES of the broker. An older node would ignore the settings without an error. */
-#define FEATURE_LEVEL_NEEDED 6u
-#define LEVEL_POLL_USEC (20 * USEC_PER_MSEC)
 #define PARTITIONS_PER_REQUEST 4096u
 /* A list of all topics waits this long for a shard, and then goes on without its numbers. */
 #define LIST_USEC (2 * USEC_PER_SEC)
 
 /* ---- Settings ---- */
-
-static int on_nodes(int r, const ProtobufCMessage *answer, void *userdata) {
-        if (r >= 0)
-                *(uint32_t *) userdata =
-                        ((const Drmq__Proto__NodesResponse *) answer)->feature_level;
-        return r;
-}
-
-int client_check_level(drmq_client *c, uint32_t needed, const char *features) {
-        Drmq__Proto__NodesRequest m = DRMQ__PROTO__NODES_REQUEST__INIT;
-        const usec_t deadline_usec = client_deadline(c);
-        uint32_t level = 0;
-        int r;
-
-        /* A node that has just started reports level 0 until it has applied its first entries. */
-        for (;;) {
-                r = client_call_to(c, ROSTER_SHARD_METADATA, FRAME_NODES, &m, on_nodes, &level);
-                /* The caller's own request will be denied too, with an error that names it. A limited
-                 * token may be the exception, but it exists only from feature level 8 on. */
-                if (r == -EPERM)
-                        return 0;
-                if (r < 0 || level >= needed)
-                        return r;
-                if (level > 0)
-                        break;
-                if (io_now(c->io) >= deadline_usec) {
-                        client_say(c, "the node has not learned the cluster's feature level yet");
-                        return -EAGAIN;
-                }
-                r = client_run(c, usec_add(io_now(c->io), LEVEL_POLL_USEC));
-                if (r < 0 && r != -ETIMEDOUT)
-                        return r;
-        }
-        client_say(
-                c,
-                "%s are not available until every node of the cluster runs a version that has them (feature level %" PRIu32
-                "; the cluster has %" PRIu32 ")",
-                features,
-                needed,
-                level);
-        return -EOPNOTSUPP;
-}
-
-static int check_level(drmq_client *c) {
-        return client_check_level(c, FEATURE_LEVEL_NEEDED, "topic settings and purging");
-}
 
 int client_pack_settings(drmq_client *c,
                          const struct drmq_topic_setting *settings,
@@ -88,7 +39,7 @@ int client_pack_settings(drmq_client *c,
         }
         *ret = pointers;
         if (!group)
-                return n > 0 ? check_level(c) : 0;
+                return 0;
 
         drmq__proto__topic_setting__init(rows + n);
         rows[n].config = client_keep(c, sizeof(DECLARED_GROUP "=") + strlen(group));
@@ -97,16 +48,11 @@ int client_pack_settings(drmq_client *c,
         (void) stpcpy(stpcpy(rows[n].config, DECLARED_GROUP "="), group);
         pointers[(*n_settings)++] = rows + n;
         if (is_sender) {
-                const int r = client_check_level(c, FEATURE_LEVEL_ROLES, "roles of groups");
-
                 drmq__proto__topic_setting__init(rows + n + 1);
                 rows[n + 1].config = (char *) DECLARED_BY_SENDER "=1";
-                if (r >= 0)
-                        pointers[(*n_settings)++] = rows + n + 1;
-                if (r != -EOPNOTSUPP)
-                        return r;
+                pointers[(*n_settings)++] = rows + n + 1;
         }
-        return client_check_level(c, FEATURE_LEVEL_DECLARED_GROUPS, "declared groups");
+        return 0;
 }
 
 int client_topic_alter(drmq_client *c,
@@ -200,12 +146,8 @@ static int take_status(drmq_client *c, const Drmq__Proto__PartitionStatus *s, st
                 return client_no_sense(c);
         client_take_partition(c, s, p->info);
 
-        /* An older node deletes only from the beginning, and does not know how many bytes that was. */
-        u->n_messages = s->has_usage ? s->n_live_messages : s->next_offset - s->first_offset;
-        u->n_bytes = s->has_usage ? s->live_bytes : s->n_bytes;
-        if (!s->has_usage && s->first_offset > 0)
-                u->n_bytes = (uint64_t) ((double) s->n_bytes * (double) u->n_messages /
-                                         (double) s->next_offset);
+        u->n_messages = s->n_live_messages;
+        u->n_bytes = s->live_bytes;
         p->topic->n_messages += u->n_messages;
         p->topic->n_bytes += u->n_bytes;
         return s->has_readers ? take_readers(c, s, p) : 0;
@@ -471,7 +413,7 @@ static int check_purge(drmq_client *c,
                            t->n_partitions);
                 return -EINVAL;
         }
-        return check_level(c);
+        return 0;
 }
 
 /* Fails if a purge by time has stopped at a message whose age is unknown. @kept: the first message that it

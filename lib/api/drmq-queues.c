@@ -4,24 +4,12 @@
 #include "api/topics.h"
 #include "base/alloc.h"
 
-#define FEATURE_LEVEL_NEEDED 8u /* FEATURE_LEVEL_QUEUES of the broker */
 #define PARTITIONS_PER_REQUEST 4096u
 #define FOLLOW_USEC (2 * USEC_PER_SEC)
 
-static int check_level(drmq_client *c) {
-        return client_check_level(c, FEATURE_LEVEL_NEEDED, "SQS queues");
-}
-
-/* An older node would leave the attributes out without an error. */
 static int ask(drmq_client *c, const char *name, struct topics *ret) {
-        int r;
-
         client_forget(c);
-        r = client_ask_queues(c, name, ret);
-        if (r < 0 || ret->feature_level >= FEATURE_LEVEL_NEEDED)
-                return r;
-        r = check_level(c);
-        return r < 0 ? r : client_ask_queues(c, name, ret);
+        return client_ask_queues(c, name, ret);
 }
 
 static struct queue_info info_of(const struct topics *ts, size_t i) {
@@ -172,7 +160,7 @@ static int pack_change(drmq_client *c,
         }
         *ret = pointers;
         *ret_n = n;
-        return check_level(c);
+        return 0;
 }
 
 static int on_created(int r, const ProtobufCMessage *answer, void *userdata) {

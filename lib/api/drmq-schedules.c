@@ -53,14 +53,6 @@ static int begin(drmq_client *c, const char *name) {
         return name ? check_name(c, name) : 0;
 }
 
-static int explain(drmq_client *c, int r) {
-        if (r == -EOPNOTSUPP)
-                client_say(
-                        c,
-                        "Schedules are not available until every node of the cluster runs version 0.4.0 or later");
-        return r;
-}
-
 /* ---- Listing ---- */
 
 static bool keep_bytes(
@@ -185,7 +177,7 @@ static int ask_shard(struct listing *l, uint64_t shard, const char *name) {
         do
                 r = client_call_to(l->client, shard, FRAME_SCHEDULES, &q, on_page, l);
         while (r >= 0 && l->after[0]);
-        return explain(l->client, r);
+        return r;
 }
 
 static int ask_definitions(struct listing *l, const char *name) {
@@ -308,18 +300,6 @@ static int send_change(drmq_client *c,
         q.schedule = m;
         q.version = version;
         r = client_call_to(c, shard, FRAME_SCHEDULE_CHANGE, &q, on_changed, ret);
-        /* A node before version 0.5.0 takes the later actions for malformed. */
-        if (r == drmq_error_to_errno(DRMQ_ERROR_MALFORMED) &&
-            action >= DRMQ__PROTO__SCHEDULE_ACTION__SCHEDULE_DECLARE) {
-                client_say(
-                        c,
-                        "A schedule cannot be declared or changed until the nodes run version 0.5.0 or later");
-                return -EOPNOTSUPP;
-        }
-        if (r == -EINVAL && m->no_overlap && strstr(c->text, "are reserved"))
-                client_say(
-                        c,
-                        "A schedule without overlap needs version 0.9.0 on every node, and no other header that begins with drmq-schedule");
         if (r >= 0 && ret->is_taken) {
                 client_say(
                         c,
@@ -330,7 +310,7 @@ static int send_change(drmq_client *c,
                                 : "");
                 return -EEXIST;
         }
-        return r >= 0 && ret->is_gone ? not_found(c, m->name) : explain(c, r);
+        return r >= 0 && ret->is_gone ? not_found(c, m->name) : r;
 }
 
 static ProtobufCBinaryData bytes_of(const void *p, size_t n) {
@@ -349,7 +329,7 @@ static int pack_headers(drmq_client *c, const struct drmq_schedule *s, Drmq__Pro
                 if (!h)
                         return client_no_memory(c);
                 if (streq(from->name, SCHEDULE_HEADER_NO_OVERLAP)) {
-                        /* An older node would reject the header, although it does what "no" asks for. */
+                        /* The request has a field for "no", in place of the header. */
                         m->allows_overlap = from->value && from->value_size == 2 &&
                                             memcmp(from->value, "no", 2) == 0;
                         m->no_overlap = !m->allows_overlap;

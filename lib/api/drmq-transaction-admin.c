@@ -117,10 +117,6 @@ static int ask_shard(struct listing *l, uint64_t shard, Drmq__Proto__Transaction
         do
                 r = client_call_to(l->client, shard, FRAME_TRANSACTIONS, q, on_page, l);
         while (r >= 0 && l->after[0]);
-        if (r == -EOPNOTSUPP)
-                client_say(l->client,
-                           "Transactions are not available until every node of the cluster runs "
-                           "version 0.4.0 or later");
         return r;
 }
 
@@ -232,8 +228,7 @@ _public_ int drmq_transactions_blocking(drmq_client *c,
         for (size_t i = 0; r >= 0 && i < t->n_partitions; i++)
                 if (is_first_of_shard(t, i))
                         r = ask_partitions(&l, t, i);
-        /* A node of an earlier version has no transactions. */
-        return r < 0 && r != -EOPNOTSUPP ? r : keep_rows(&l, ret, ret_n);
+        return r < 0 ? r : keep_rows(&l, ret, ret_n);
 }
 
 static int on_terminated(int r, const ProtobufCMessage *answer, void *userdata) {

@@ -69,9 +69,7 @@ static void on_response(struct call *call,
         e->result = r;
         e->code = call->code;
         e->was_repeated = call->in_doubt || call->error < 0;
-        if (e->code == DRMQ_ERROR_UNKNOWN_TYPE)
-                client_say(c, "the broker does not support transactions; upgrade drmqd");
-        else if (r < 0)
+        if (r < 0)
                 client_say_of_call(c, call, text);
         else if (m->shard == 0 || m->shard >= ROSTER_ANY || m->producer_id < 0 || m->epoch < 0 ||
                  m->epoch > INT16_MAX)

@@ -15,10 +15,6 @@ static int on_response(int r, const ProtobufCMessage *response, void *userdata) 
 
         if (r < 0)
                 return r;
-        if (m->text[0]) {
-                client_say(reading->client, "The node is too old to keep a history");
-                return -EOPNOTSUPP;
-        }
         reading->slots = client_keep(reading->client, (m->n_slot + 1) * sizeof(*reading->slots));
         if (!reading->slots)
                 return client_no_memory(reading->client);

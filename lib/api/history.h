@@ -16,5 +16,5 @@ struct history_slot {
 };
 
 /* Gets the slots of the client's node, oldest first; they are borrowed until the next call on @c. @topic may be
- * NULL. Return: 0; -EOPNOTSUPP the node is too old; another error. */
+ * NULL. Return: 0; a negative errno. */
 int history_get(drmq_client *c, const char *topic, const struct history_slot **ret, size_t *ret_n);

@@ -23,11 +23,9 @@ static int on_issuer(int r, const ProtobufCMessage *answer, void *userdata) {
 
 int client_issuer(drmq_client *c, struct issuer_info *ret) {
         const Drmq__Proto__IssuerRequest m = DRMQ__PROTO__ISSUER_REQUEST__INIT;
-        int r;
 
         *ret = (struct issuer_info){};
-        r = client_call_to(c, ROSTER_HERE, FRAME_ISSUER, &m, on_issuer, ret);
-        return r == -EOPNOTSUPP ? 0 : r;
+        return client_call_to(c, ROSTER_HERE, FRAME_ISSUER, &m, on_issuer, ret);
 }
 
 usec_t client_token_end_usec(const drmq_client *c) {

@@ -16,7 +16,7 @@ struct issuer_info {
         char authorization_endpoint[ISSUER_TEXT_BYTES], token_endpoint[ISSUER_TEXT_BYTES];
 };
 
-/* It needs no login. Return: 0, also if the node is too old to have a provider; a negative errno. */
+/* It needs no login. Return: 0; a negative errno. */
 int client_issuer(drmq_client *c, struct issuer_info *ret);
 /* After a login: when the token expires, on the monotonic clock, or 0 if it does not. */
 usec_t client_token_end_usec(const drmq_client *c);

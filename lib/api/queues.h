@@ -28,7 +28,7 @@ struct queue_change {
         uint64_t version;      /* api/changes.h */
 };
 
-/* Describes any topic. Return: 0; -ENOENT; -EOPNOTSUPP the cluster's feature level is too low. */
+/* Describes any topic. Return: 0; -ENOENT. */
 int client_queue_describe(drmq_client *c, const char *name, struct queue_info *ret);
 /* Fails if the caller may not reset QUEUE_GROUP, which need not exist. It changes nothing, and leaves earlier
  * results valid. */
@@ -58,7 +58,7 @@ struct topic_options {
         uint32_t n_replicas;
         bool is_rack_aware;
         const char *group; /* the one to declare, or NULL */
-        bool is_sender;    /* the caller only sends; it is ignored below FEATURE_LEVEL_ROLES */
+        bool is_sender;    /* the caller only sends */
 };
 
 /* The general form of drmq_topics_create_configured() and drmq_topics_create_replicated(). */

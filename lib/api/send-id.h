@@ -39,7 +39,5 @@ int operation_send_once(drmq_client *c,
                         const uint8_t *priorities,
                         size_t n,
                         drmq_operation **ret);
-/* Fails if the cluster cannot replace jobs yet. It may block. */
-int client_check_replace(drmq_client *c);
 /* Whether drmq_operation_wait() would return -EINPROGRESS. It is cheaper, because it sets no error message. */
 bool operation_would_block(const drmq_operation *op);

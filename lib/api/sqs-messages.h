@@ -10,8 +10,6 @@ void producer_set_needs_topic(drmq_producer *p, bool on);
 
 /* Makes a drmq_receive() finish soon: with -ECANCELED, or with the messages that it has already taken. */
 void operation_stop_waiting(drmq_operation *op);
-/* Whether the receives of this client leave no long poll behind at a node when they end. */
-bool client_ends_receives(const drmq_client *c);
 /* Whether a receive that was freed is still returning messages, which freeing the client would cut short. */
 bool client_is_returning(const drmq_client *c);
 

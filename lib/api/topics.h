@@ -20,7 +20,6 @@ struct topics {
         uint64_t (*settings)[TOPIC_SETTINGS]; /* of each topic */
         struct topic_configs *configs;        /* of each topic, from client_ask_queues() */
         size_t n;
-        uint32_t feature_level;
         bool is_current;
         bool is_for_reading; /* leaves out the topics that the caller may not read */
 };
@@ -42,10 +41,7 @@ int client_topic_offsets(drmq_client *c,
                          int64_t value,
                          bool is_uncommitted,
                          struct drmq_offset_info **ret);
-/* Returns -EOPNOTSUPP if the cluster is below feature level @needed. @features: a plural for the message. */
-int client_check_level(drmq_client *c, uint32_t needed, const char *features);
-/* Converts settings for a request. If there are any, it also checks that the cluster supports them. If @group
- * is not NULL, it adds the settings that declare it. */
+/* Converts settings for a request. If @group is not NULL, it adds the settings that declare it. */
 int client_pack_settings(drmq_client *c,
                          const struct drmq_topic_setting *settings,
                          size_t *n_settings,

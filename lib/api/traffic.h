@@ -9,7 +9,6 @@
 /* Per second, over the last few seconds. */
 struct client_rates {
         uint64_t n_requests, received_bytes, sent_bytes;
-        bool is_known; /* false for a node before version 0.7.0 */
 };
 
 struct user_traffic {

@@ -7,7 +7,6 @@
 #include <stdlib.h>
 
 #include "base/logging.h"
-#include "cli/abbreviations.h"
 #include "cli/verbs.h"
 
 #define WORD_MAX 1024u
@@ -183,7 +182,7 @@ static void complete_argument(const char *typed, struct options *o) {
 static bool scan(struct options *o) {
         int id;
 
-        while ((id = abbreviations_getopt(o, o->short_options)) >= 0) {
+        while ((id = getopt_long(o->argc, o->argv, o->short_options, o->long_options, NULL)) >= 0) {
                 const char *variable;
 
                 o->n_args += id == 1;

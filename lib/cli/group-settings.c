@@ -191,17 +191,6 @@ uint32_t group_n_shards(const struct drmq_group_info *infos, size_t n) {
         }
 }
 
-void group_warn_of_shards(const char *group, uint32_t concurrency, uint32_t n_shards) {
-        if (concurrency > 0 && concurrency < n_shards)
-                log_warning("Group %s has a concurrency of %" PRIu32 ", but up to %" PRIu32
-                            " messages can be in progress: its partitions are on that many "
-                            "shards, and each shard gets at least 1. For an exact limit, use "
-                            "one topic with one partition",
-                            group,
-                            concurrency,
-                            n_shards);
-}
-
 int group_explain_throttle(drmq_client *c,
                            const char *group,
                            const char *topic,

@@ -26,8 +26,6 @@ const char *group_source_name(enum drmq_group_source source);
 
 /* Returns the number of different shards in @infos. */
 uint32_t group_n_shards(const struct drmq_group_info *infos, size_t n);
-/* Warns if a concurrency cannot be divided among @n_shards. */
-void group_warn_of_shards(const char *group, uint32_t concurrency, uint32_t n_shards);
 
 /* If the message of @why is ready and a limit holds it back, stores a description of the limit. @why stays
  * valid, but other results of earlier calls on @c do not. Returns 0 or an error of libdrmq. */

@@ -12,9 +12,8 @@ int mirror_of(drmq_client *c, const char *topic, const struct drmq_mirror **ret)
         const int r = drmq_mirrors_list(c, &all, &n);
 
         *ret = NULL;
-        /* A cluster with older nodes has no mirrors. */
         if (r < 0)
-                return r == -EOPNOTSUPP || r == -EPERM ? 0 : r;
+                return r == -EPERM ? 0 : r;
         for (size_t i = 0; i < n; i++)
                 if (streq(all[i].topic, topic) && !streq(all[i].state, "promoted"))
                         *ret = all + i;

@@ -12,7 +12,6 @@
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
-#include "cli/abbreviations.h"
 #include "cli/complete.h"
 #include "cli/exit-code.h"
 #include "cli/help.h"
@@ -82,8 +81,7 @@ static void add_options(struct options *o, const struct verb *verb) {
                 add_spec(o, o->program->options[i]);
         for (size_t i = 0; (verb = verbs_at(o->program, i)); i++)
                 for (size_t k = 0; verb_option_at(verb, k, &v); k++)
-                        if (!abbreviations_reserve(o, v.name))
-                                (void) add_name(o, v.id, v.name, v.argument);
+                        (void) add_name(o, v.id, v.name, v.argument);
         optind = 0; /* starts anew: getopt(3), "Notes" */
         opterr = 0;
 }
@@ -92,7 +90,7 @@ static void add_options(struct options *o, const struct verb *verb) {
 static void find_words(struct options *o) {
         int id;
 
-        while ((id = abbreviations_getopt(o, o->short_options)) >= 0)
+        while ((id = getopt_long(o->argc, o->argv, o->short_options, o->long_options, NULL)) >= 0)
                 if (id == 1 && o->n_words < ELEMENTSOF(o->words))
                         o->words[o->n_words++] = optarg;
         for (int i = optind; i < o->argc && o->n_words < ELEMENTSOF(o->words); i++)
@@ -232,7 +230,7 @@ static int next_option(struct options *o, const char **ret_value) {
         assert(ret_value);
 
         do
-                id = abbreviations_getopt(o, o->short_options + 1);
+                id = getopt_long(o->argc, o->argv, o->short_options + 1, o->long_options, NULL);
         while (skip_foreign(o, id == '?' || id == ':' ? optopt : id));
         if (id == '?' || id == ':')
                 return bad_option(o, /* is_argument_missing= */ id == ':');

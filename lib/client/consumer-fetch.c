@@ -265,8 +265,7 @@ static unsigned fetch_depth(const struct fetch *f) {
         const struct consumer *k = f->consumer;
         const size_t n_bytes = f->feed->response_bytes;
 
-        if (n_bytes == 0 || f->n > CHAIN_SOURCES_MAX ||
-            roster_feature_level(k->roster) < ROSTER_LEVEL_CHAINS)
+        if (n_bytes == 0 || f->n > CHAIN_SOURCES_MAX)
                 return 0;
         if (!fetch_is_distant(f)) /* the node reads the next response while this one is processed */
                 return n_bytes >= NEAR_CHAIN_BYTES_MIN && f->n < FETCH_SESSION_PARTITIONS_MIN

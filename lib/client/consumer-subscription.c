@@ -390,7 +390,7 @@ static uint64_t subscription_first_offset(const struct subscription *s, size_t i
 static bool subscription_starts_past_end(const struct subscription *s) {
         for (size_t i = 0; i < s->n_resolving; i++)
                 if (subscription_first_offset(s, i) > s->bounds[i].end)
-                        return roster_feature_level(s->consumer->roster) >= ROSTER_LEVEL_JOBS;
+                        return true;
         return false;
 }
 

@@ -5,9 +5,6 @@
 #include "base/alloc.h"
 
 #define BATCH_BYTES ((size_t) 1 << 20)
-/* Below feature level 9, each message of a batch is a request of its own, and up to this many run at once. If one
- * is retried or rejected, I1 then holds only for messages with the same key. */
-#define REQUESTS_MAX 128u
 
 struct queue {
         struct map_node node;
@@ -16,8 +13,7 @@ struct queue {
         struct once_config options;
         struct list sends; /* unfinished, oldest first; those in flight are at the front */
         struct io_timer timer;
-        struct once *requests[REQUESTS_MAX]; /* one for the batch, or one for each message */
-        size_t n_requests, n_running;
+        struct once *request; /* of the batch */
         size_t n_sent, n_max; /* the sizes of this batch and the next */
         usec_t success_usec;
         char topic[]; /* followed by options.other_senders */
@@ -60,16 +56,10 @@ void id_batcher_init(struct id_batcher *b) {
         map_init(&b->queues, queue_compare);
 }
 
-static void free_requests(struct queue *q) {
-        while (q->n_requests > 0)
-                once_free(q->requests[--q->n_requests]);
-        q->n_running = 0;
-}
-
 static void queue_free(struct queue *q) {
         io_timer_cancel(roster_io(q->roster), &q->timer);
         map_remove(&q->batcher->queues, &q->node);
-        free_requests(q);
+        once_free(q->request);
         mem_free(q);
 }
 
@@ -111,38 +101,30 @@ static void fail_no_memory(struct queue *q) {
                 finish(s, -ENOMEM, /* text= */ NULL);
 }
 
-static const struct once *first_failed(const struct queue *q) {
-        for (size_t i = 0; i < q->n_requests; i++)
-                if (once_result(q->requests[i]) < 0)
-                        return q->requests[i];
-        return NULL;
-}
-
 static void take_results(struct queue *q) {
         const usec_t now = io_now(roster_io(q->roster));
-        const struct once *failed = first_failed(q);
+        const int r = once_result(q->request);
         bool has_failed = false;
 
         LIST_FOREACH(&q->sends, s, struct id_send, link) {
                 if (s->index == SIZE_MAX)
                         break;
-                if (q->n_requests > 1 ? once_id_outcome(q->requests[s->index], 0, &s->outcome)
-                                      : once_id_outcome(q->requests[0], s->index, &s->outcome))
+                if (once_id_outcome(q->request, s->index, &s->outcome))
                         finish(s, 0, /* text= */ NULL);
                 else
                         has_failed = true;
                 s->index = SIZE_MAX;
         }
-        if (!failed) {
+        if (r >= 0) {
                 q->success_usec = now;
                 q->n_max = MIN(2 * q->n_max, (size_t) PRODUCE_IDS_MAX);
                 return;
         }
         q->n_max = (q->n_sent + 1) / 2; /* I2 */
         if (has_failed && q->n_sent == 1)
-                fail_oldest(q, once_result(failed), once_error(failed));
+                fail_oldest(q, r, once_error(q->request));
         while (oldest_of(q) && deadline_of(q, oldest_of(q)) <= now)
-                fail_oldest(q, once_result(failed), once_error(failed));
+                fail_oldest(q, r, once_error(q->request));
 }
 
 /* The timer lets callers add messages first, and a request cannot be freed within its own callback. */
@@ -155,37 +137,17 @@ static int queue_wake(struct queue *q) {
 static void on_request_done(void *userdata) {
         struct queue *q = userdata;
 
-        if (--q->n_running > 0)
-                return;
         take_results(q);
         if (queue_wake(q) < 0)
                 fail_no_memory(q);
 }
 
-static bool have_same_key(const struct producer_message *a, const struct producer_message *b) {
-        return a->key && b->key && a->key_size == b->key_size &&
-               memcmp(a->key, b->key, a->key_size) == 0;
-}
-
-/* Whether @s may be in flight beside all older messages. The first goes alone, because it may create the topic. */
-static bool may_overtake(const struct queue *q, const struct id_send *s) {
-        LIST_FOREACH(&q->sends, older, struct id_send, link) {
-                if (older == s)
-                        break;
-                if (streq(older->id, s->id) || have_same_key(&older->message, &s->message))
-                        return false;
-        }
-        return q->success_usec > 0;
-}
-
-static size_t count_batch(const struct queue *q, bool is_split) {
-        const size_t n_max = is_split ? MIN(q->n_max, (size_t) REQUESTS_MAX) : q->n_max;
+static size_t count_batch(const struct queue *q) {
         size_t n = 0, n_bytes = 0;
 
         LIST_FOREACH(&q->sends, s, struct id_send, link) {
                 n_bytes += s->n_bytes;
-                if (n > 0 &&
-                    (n == n_max || n_bytes > BATCH_BYTES || (is_split && !may_overtake(q, s))))
+                if (n > 0 && (n == q->n_max || n_bytes > BATCH_BYTES))
                         break;
                 n++;
         }
@@ -193,9 +155,7 @@ static size_t count_batch(const struct queue *q, bool is_split) {
 }
 
 static int send_batch(struct queue *q, const struct id_send *oldest) {
-        const uint32_t level = roster_feature_level(q->roster);
-        const bool is_split = level > 0 && level < ONCE_LEVEL_ID_LISTS;
-        const size_t n = count_batch(q, is_split);
+        const size_t n = count_batch(q);
         _cleanup_(mem_freep) struct producer_message *messages = new (struct producer_message, n);
         _cleanup_(mem_freep) const char **ids = new (const char *, n);
         _cleanup_(mem_freep) uint64_t *tokens = new (uint64_t, 2 * n); /* and the longest waits */
@@ -213,32 +173,26 @@ static int send_batch(struct queue *q, const struct id_send *oldest) {
                 tokens[s->index] = s->token;
                 tokens[n + s->index] = s->max_wait_ms;
         }
-        config.n_messages = is_split ? 1 : n;
+        config.n_messages = n;
         config.deadline_usec = deadline_of(q, oldest);
         config.on_done = on_request_done;
         config.userdata = q;
-        for (size_t i = 0; i < q->n_sent; i += config.n_messages) {
-                config.key = ids[i];
-                config.ids = ids + i;
-                config.tokens = tokens + i;
-                config.max_waits_ms = q->options.max_waits_ms ? tokens + n + i : NULL;
-                config.messages = messages + i;
-                if (once_new(q->roster, &config, q->requests + i) < 0)
-                        return -ENOMEM;
-                q->n_requests++;
-                q->n_running += once_result(q->requests[i]) == -EINPROGRESS;
-        }
-        return 0;
+        config.key = ids[0];
+        config.ids = ids;
+        config.tokens = tokens;
+        config.max_waits_ms = q->options.max_waits_ms ? tokens + n : NULL;
+        config.messages = messages;
+        return once_new(q->roster, &config, &q->request);
 }
 
 static void on_timer(_unused_ struct io_timer *t, void *userdata) {
         struct queue *q = userdata;
 
         for (const struct id_send *oldest; (oldest = oldest_of(q));) {
-                free_requests(q);
+                q->request = once_free(q->request);
                 if (send_batch(q, oldest) < 0)
                         fail_no_memory(q);
-                else if (q->n_running > 0)
+                else if (once_result(q->request) == -EINPROGRESS)
                         return;
                 else
                         take_results(q);

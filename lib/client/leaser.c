@@ -47,7 +47,6 @@ struct leaser {
         struct receiver_config config; /* owns its strings */
         void (*on_change)(void *userdata);
         void *userdata;
-        struct receiver *fallback;
 
         uint64_t member;
         struct io_timer timer;
@@ -486,10 +485,6 @@ static int take_topic(struct leaser *v, const Drmq__Proto__Topic *topic, const c
         }
         if (topic->n_partition == 0)
                 return -EPROTO;
-        if (roster_feature_level(v->roster) < ROSTER_LEVEL_RECEIVE) {
-                v->config.wait_usec = usec_sub(v->wait_end_usec, now);
-                return receiver_new(v->roster, &v->config, &v->fallback);
-        }
         t = topic_cache_put(v->topics, topic);
         return !t ? -ENOMEM : has_same_places(v, t) ? 0 : leaser_plan(v, t);
 }
@@ -677,7 +672,7 @@ static usec_t leaser_advance(struct leaser *v, usec_t now) {
 }
 
 static void leaser_step(struct leaser *v) {
-        const usec_t next = v->fallback ? USEC_INFINITY : leaser_advance(v, io_now(v->io));
+        const usec_t next = leaser_advance(v, io_now(v->io));
 
         if (next == USEC_INFINITY)
                 io_timer_cancel(v->io, &v->timer);
@@ -740,7 +735,6 @@ struct leaser *leaser_free(struct leaser *v) {
         if (!v)
                 return NULL;
 
-        receiver_free(v->fallback);
         list_remove(&v->late);
         roster_watch_remove(&v->watch);
         io_timer_cancel(v->io, &v->timer);
@@ -755,14 +749,8 @@ struct leaser *leaser_free(struct leaser *v) {
         return mem_free(v);
 }
 
-struct receiver *leaser_fallback(const struct leaser *v) {
-        return v->fallback;
-}
-
 void leaser_cancel(struct leaser *v) {
-        if (v->fallback)
-                receiver_cancel(v->fallback);
-        else if (!has_result(v) || (v->result > 0 && leaser_result(v) == -EINPROGRESS)) {
+        if (!has_result(v) || (v->result > 0 && leaser_result(v) == -EINPROGRESS)) {
                 /* Messages that have not been reported (I3) are returned too. */
                 v->result = 0;
                 v->cleanup_end_usec = 0;
@@ -772,19 +760,15 @@ void leaser_cancel(struct leaser *v) {
 }
 
 bool leaser_is_idle(const struct leaser *v) {
-        if (v->fallback)
-                return receiver_result(v->fallback) != -EINPROGRESS;
         return has_result(v) && !has_pending_leg(v) && !has_doubt(v) && list_is_empty(&v->cleanups);
 }
 
 int leaser_result(const struct leaser *v) {
-        if (v->fallback)
-                return receiver_result(v->fallback);
         return !list_is_empty(&v->late) || leaser_is_idle(v) ? v->result : -EINPROGRESS;
 }
 
 const char *leaser_error(const struct leaser *v) {
-        return v->fallback ? receiver_error(v->fallback) : v->text;
+        return v->text;
 }
 
 static const struct haul_item *item_at(const struct leaser *v, size_t i) {
@@ -794,22 +778,20 @@ static const struct haul_item *item_at(const struct leaser *v, size_t i) {
 }
 
 const struct consumer_message *leaser_message(const struct leaser *v, size_t i) {
-        return v->fallback ? receiver_message(v->fallback, i) : &item_at(v, i)->message;
+        return &item_at(v, i)->message;
 }
 
 const struct receipt *leaser_receipt(const struct leaser *v, size_t i) {
-        return v->fallback ? receiver_receipt(v->fallback, i) : &item_at(v, i)->receipt;
+        return &item_at(v, i)->receipt;
 }
 
 uint32_t leaser_attempt(const struct leaser *v, size_t i, bool *ret_has_crashed) {
-        if (v->fallback)
-                return receiver_attempt(v->fallback, i, ret_has_crashed);
         *ret_has_crashed = item_at(v, i)->has_crashed;
         return item_at(v, i)->attempt;
 }
 
 bool leaser_awaits_start(const struct leaser *v, size_t i) {
-        return v->fallback ? receiver_awaits_start(v->fallback, i) : item_at(v, i)->awaits_start;
+        return item_at(v, i)->awaits_start;
 }
 
 uint64_t leaser_n_missed(const struct leaser *v) {
@@ -820,5 +802,5 @@ const char *leaser_why_paused(const struct leaser *v) {
         for (size_t i = 0; i < v->n_legs; i++)
                 if (v->legs[i].why_paused)
                         return v->legs[i].why_paused;
-        return v->fallback ? receiver_why_paused(v->fallback) : NULL;
+        return NULL;
 }

@@ -47,7 +47,7 @@ struct once {
         char *topic, *key, *other_senders;
         uint64_t fingerprint;
         enum partitioner partitioner;
-        bool is_id, ignores_keys, has_priority, needs_topic, until_finished, replaces;
+        bool is_id, ignores_keys, needs_topic, until_finished, replaces;
         uint32_t max_age_ms;
         struct once_origin origin;
         struct item *items;
@@ -171,7 +171,6 @@ static int once_copy(struct once *o,
                 *m = messages[i];
                 m->topic = o->topic;
                 m->headers = h;
-                o->has_priority = o->has_priority || m->priority > 0;
                 o->fingerprint = fingerprint_number(o->fingerprint, m->partition);
                 m->key = take_field(o, &at, m->key, m->key_size);
                 m->value = take_field(o, &at, m->value, m->value_size);
@@ -293,36 +292,6 @@ static void once_on_metadata(struct once *o, const Drmq__Proto__MetadataResponse
                 once_fail_locally(o, -EPROTO);
                 return;
         }
-
-        if ((o->is_id || o->has_priority) && m->feature_level < ROSTER_LEVEL_JOBS) {
-                if (!o->is_current)
-                        once_ask_metadata(o, /* is_current= */ true);
-                else
-                        once_fail(o,
-                                  -EOPNOTSUPP,
-                                  "%s" ROSTER_LEVEL_JOBS_ERROR,
-                                  o->is_id ? "de-duplication ids" : "priorities");
-                return;
-        }
-
-        if (o->until_finished &&
-            m->feature_level < (o->replaces ? ONCE_LEVEL_REPLACE : ONCE_LEVEL_UNTIL_FINISHED)) {
-                if (!o->is_current)
-                        once_ask_metadata(o, /* is_current= */ true);
-                else
-                        once_fail(o,
-                                  -EOPNOTSUPP,
-                                  o->replaces ? REPLACE_LEVEL_ERROR : JOB_IDS_LEVEL_ERROR);
-                return;
-        }
-
-        if (o->is_id && o->n_items > 1 && m->feature_level < ONCE_LEVEL_ID_LISTS) {
-                once_fail(o, -EOPNOTSUPP, "a list of de-duplication ids needs feature level 9");
-                return;
-        }
-
-        if (o->replaces && m->feature_level < SENDERS_OF_ROWS_LEVEL)
-                o->other_senders = mem_free(o->other_senders);
 
         mem_free(o->places);
         o->places = new (struct place, t->n_partition);
@@ -638,8 +607,6 @@ static void on_call_done(
                 once_ask_metadata(o, /* is_current= */ true);
         else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION)
                 once_fail(o, -ENOENT, "topic \"%s\" was deleted", o->topic);
-        else if (c->code == DRMQ_ERROR_UNKNOWN_TYPE)
-                once_fail(o, r, "the node does not support idempotency keys; upgrade drmqd");
         else
                 once_fail(o, r, "%s", text);
         if (o->result != -EINPROGRESS && o->on_done)

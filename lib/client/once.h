@@ -13,9 +13,8 @@
  *
  * A de-duplication id is a key for one message, and a repetition may have other content. The fingerprint
  * therefore includes the partition of the first attempt, and the home sends a repetition there, unless that attempt
- * has stored nothing. From feature level 9 on,
- * one request can carry many messages with an id each. An id that lasts until its job has finished cannot
- * identify a repetition, so each send of it has a token, which the shards store like an ordinary id.
+ * has stored nothing. One request can carry many messages with an id each. An id that lasts until its job has finished
+ * cannot identify a repetition, so each send of it has a token, which the shards store like an ordinary id.
  *
  * A job that replaces another skips the home. It goes to its own partition, unless the shard names that of an
  * unfinished job with its id.
@@ -26,10 +25,6 @@
 
 #include "batch/partitioner.h"
 #include "client/producer.h"
-
-#define ONCE_LEVEL_ID_LISTS 9u
-#define ONCE_LEVEL_UNTIL_FINISHED 11u
-#define ONCE_LEVEL_REPLACE 12u
 
 struct once;
 

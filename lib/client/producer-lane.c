@@ -44,11 +44,9 @@ bool lane_has_work(const struct lane *lane) {
         /* A node remembers the last PRODUCER_IN_FLIGHT_MAX batches of an id: what has ended out of
          * order counts too, so that the one which has not can be found there when it is sent
          * again. */
-        /* An older node that knows nothing of an id takes any sequence: so it has to have the first
-         * batch before the second may go, or a first one that was refused would end up behind it.
-         * A transaction waits too, because it cannot recover if its batches are reordered while it joins. */
-        if (lane->producer_id >= 0 && !lane->is_introduced && lane->n_sent > 0 &&
-            (!lane->route->has_runs || p->transaction.id))
+        /* A transaction waits for its first batch, because it cannot recover if its batches are reordered while it
+         * joins. */
+        if (lane->producer_id >= 0 && !lane->is_introduced && lane->n_sent > 0 && p->transaction.id)
                 return false;
         if (lane->n_ready > 0)
                 return n_out < in_flight_max;

@@ -144,7 +144,7 @@ static void on_metadata(
         }
 
         /* A user's request for a topic of steps may have only one batch. */
-        route->has_runs = m->feature_level >= FEATURE_LEVEL_RUNS && !step_origin(route->name);
+        route->has_runs = !step_origin(route->name);
         p->node_batch_bytes = m->batch_bytes_max;
         p->round_trip_usec = session_round_trip_usec(route->call->session);
         topic = m->n_topic == 1 ? m->topic[0] : NULL;

@@ -106,9 +106,7 @@ static void batch_on_answer(struct pending_batch *b,
                         lane_delay(lane);
                 if (p->config.on_refused && code != DRMQ_ERROR_NOT_LEADER)
                         p->config.on_refused(lane->error, text, p->config.userdata);
-                /* A node takes only the start of a run if its feature level is too low. */
-                if (code == DRMQ_ERROR_UNKNOWN_PARTITION ||
-                    (code == DRMQ_ERROR_BUSY && !is_whole && b->continues_run))
+                if (code == DRMQ_ERROR_UNKNOWN_PARTITION)
                         (void) route_ask(lane->route,
                                          /* create= */ false,
                                          ROSTER_SHARD_METADATA); /* else after the next answer */
@@ -431,8 +429,7 @@ static uint16_t batch_doubt_seconds(const struct pending_batch *b) {
         struct io *io = b->lane->route->producer->io;
         int64_t ms;
 
-        if (!b->in_doubt || b->sequence != 0 || !b->lane->route->has_runs ||
-            b->link.next == &b->lane->batches ||
+        if (!b->in_doubt || b->sequence != 0 || b->link.next == &b->lane->batches ||
             !CONTAINER_OF(b->link.next, struct pending_batch, link)->in_doubt)
                 return 0;
         ms = MAX((int64_t) ((io_now(io) - b->sent_usec) / USEC_PER_MSEC),

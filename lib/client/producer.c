@@ -323,12 +323,6 @@ int producer_append(struct producer *p, const struct producer_message *m) {
         }
         if (route->state != ROUTE_KNOWN)
                 return route_refuse(route, /* create= */ !m->needs_topic);
-        if (m->priority > 0 && roster_feature_level(p->roster) < ROSTER_LEVEL_JOBS) {
-                /* A later message then finds out whether the cluster has been upgraded. */
-                (void) route_ask(route, /* create= */ false, ROSTER_SHARD_METADATA);
-                producer_say(p, "priorities" ROSTER_LEVEL_JOBS_ERROR);
-                return -EOPNOTSUPP;
-        }
 
         n_bytes = message_bytes(m);
         if (n_bytes > MESSAGE_BYTES_MAX) {

@@ -10,8 +10,8 @@
  * which a few are under way at a time; of one partition up to PRODUCER_IN_FLIGHT_MAX batches, each
  * in a request of its own.
  *
- * From FEATURE_LEVEL_RUNS on, the batches that wait in a partition are sent as a *run*, which counts as one batch in that
- * window, here and on the node. Each still has its own priority, times and result. Below that level, batches grow instead.
+ * The batches that wait in a partition are sent as a *run*, which counts as one batch in that
+ * window, here and on the node. Each still has its own priority, times and result. In a topic of steps, batches grow instead.
  *
  * A shard's delay is the shortest time that an acknowledgement takes. If it is short, a producer without linger keeps
  * one batch of a partition in flight, because the next one then grows at little cost. If it is long, all
@@ -194,7 +194,7 @@ DEFINE_CLEANUP(struct producer *, producer_free)
  * (which has failed then, up to the next flush, where the caller cannot do without the message);
  * -EXDEV an atomic request has messages of
  * another shard (fails as the one above); -EINVAL no topic's name, or an atomic request has messages with other times or another priority for this
- * partition; -EOPNOTSUPP the cluster would ignore the priority; -ENXIO no such partition; -ENOENT no such topic, and other answers of
+ * partition; -ENXIO no such partition; -ENOENT no such topic, and other answers of
  * the node: producer_error() says it in words; -ENOMEM.
  */
 int producer_append(struct producer *p, const struct producer_message *m);

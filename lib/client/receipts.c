@@ -20,7 +20,6 @@ struct part {
 struct receipts {
         struct list parts;
         enum settle_kind kind;
-        bool has_reason;
         struct settle_row *rows; /* grouped by shard */
         size_t *numbers;         /* for each row, the index of its receipt */
         int *results;            /* by receipt */
@@ -56,19 +55,7 @@ static void on_part_done(
         if (r >= 0 && c->table.size != p->n * sizeof(*results)) {
                 r = -EPROTO;
                 text = "invalid response from the node";
-        } else if (r >= 0 && t->has_reason && !m->has_reason) {
-                r = -EOPNOTSUPP;
-                text = "the messages were nacked without the reason: reasons" ROSTER_LEVEL_JOBS_ERROR;
-        } else if (t->kind == SETTLE_SNOOZE &&
-                   (c->code == DRMQ_ERROR_MALFORMED || c->code == DRMQ_ERROR_UNKNOWN_TYPE)) {
-                r = -EOPNOTSUPP;
-                text = "snoozing needs feature level 12 (see drmqctl nodes)";
-        } else if (c->code == DRMQ_ERROR_UNKNOWN_TYPE)
-                text = c->type == FRAME_STEP_STORE ? STEP_LEVEL_ERROR
-                       : c->type == FRAME_RESULT_STORE
-                               ? "results need feature level 9 (see drmqctl nodes)"
-                               : "the node does not support leases without a member; upgrade drmqd";
-        else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION)
+        } else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION)
                 r = -ESTALE;
 
         for (size_t i = 0; i < p->n; i++)
@@ -192,7 +179,6 @@ int receipts_new(struct roster *c, const struct receipts_config *config, struct 
         t->kind = config->kind;
         t->on_done = config->on_done;
         t->userdata = config->userdata;
-        t->has_reason = config->n_reason > 0;
         t->rows = new (struct settle_row, config->n);
         t->numbers = new (size_t, config->n);
         t->results = new0(int, config->n);
@@ -249,12 +235,6 @@ uint32_t receipts_attempt_of(const struct receipts *t, size_t i, bool *ret_has_c
 
         *ret_has_crashed = t->attempts[i] & 1;
         return (uint32_t) (t->attempts[i] / 2);
-}
-
-bool receipts_awaits_start(const struct receipts *t, size_t i) {
-        assert(i < t->n_rows);
-
-        return t->attempts[i] & ATTEMPT_AWAITS_START;
 }
 
 bool receipts_is_cancelled(const struct receipts *t, size_t i) {

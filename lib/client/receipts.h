@@ -56,10 +56,7 @@ const char *receipts_error(const struct receipts *t);
 const char *receipts_warning(const struct receipts *t);
 /* The result for receipt @i. Return: 0; -ESTALE the lease has ended; the error of its shard. */
 int receipts_result_of(const struct receipts *t, size_t i);
-/* After a hold: the attempt of receipt @i, or 0 if its node does not report that, and whether the worker of the
- * previous attempt died. */
+/* After a hold: the attempt of receipt @i, and whether the worker of the previous attempt died. */
 uint32_t receipts_attempt_of(const struct receipts *t, size_t i, bool *ret_has_crashed);
-/* After a hold: whether the start of that job must be confirmed. */
-bool receipts_awaits_start(const struct receipts *t, size_t i);
 /* After a hold: whether that job has been cancelled. Its lease stays valid. */
 bool receipts_is_cancelled(const struct receipts *t, size_t i);

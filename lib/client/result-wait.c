@@ -73,11 +73,7 @@ static void on_result(struct result_wait *w, const Drmq__Proto__ResultGetRespons
 static void
 on_done(struct call *c, int r, const char *text, const ProtobufCMessage *answer, void *userdata) {
         if (r < 0)
-                fail(userdata,
-                     r,
-                     c->code == DRMQ_ERROR_UNKNOWN_TYPE
-                             ? "results need feature level 9 (see drmqctl nodes)"
-                             : text);
+                fail(userdata, r, text);
         else if (c->type == FRAME_METADATA)
                 on_metadata(userdata, (const void *) answer);
         else

@@ -839,13 +839,6 @@ void roster_warn(struct roster *c, const char *text) {
                 c->on_notice(text, c->notice_userdata);
 }
 
-static bool awaits_cold(const Drmq__Proto__Error *e) {
-        /* Nodes before version 0.5.0 report this only in the text. */
-        if (e->code == DRMQ_ERROR_BUSY && e->busy_cause == DRMQ__PROTO__BUSY_CAUSE__BUSY_UNSTATED)
-                return strstr(e->text, COLD_UNAVAILABLE_TEXT);
-        return e->busy_cause == DRMQ__PROTO__BUSY_CAUSE__BUSY_COLD;
-}
-
 static void note_full_disk(struct roster *c, usec_t now) {
         c->full_usec = now + FULL_DISK_USEC;
         if (!c->on_notice || now < c->full_notice_usec)
@@ -860,7 +853,8 @@ void roster_on_retry(struct roster *c, const Drmq__Proto__Error *e) {
 
         if (e && e->code == DRMQ_ERROR_DISK_FULL)
                 note_full_disk(c, now);
-        if (!c->on_notice || now < c->notice_usec || !e || !awaits_cold(e))
+        if (!c->on_notice || now < c->notice_usec || !e ||
+            e->busy_cause != DRMQ__PROTO__BUSY_CAUSE__BUSY_COLD)
                 return;
         /* A single slow download is not worth a notice. */
         if (c->notice_usec == 0 || now - c->notice_usec > USEC_PER_MINUTE) {

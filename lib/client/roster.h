@@ -125,16 +125,9 @@ const char *roster_cluster_id(const struct roster *c);
 void roster_set_waits_for_space(struct roster *c, bool on);
 bool roster_may_retry(const struct roster *c, uint32_t code);
 
-/* The highest feature level that a metadata response has reported. Nodes report none below ROSTER_LEVEL_JOBS,
- * which priorities, de-duplication ids and failure reasons need. */
+/* The highest feature level that a metadata response has reported. */
 uint32_t roster_feature_level(const struct roster *c);
 void roster_note_feature_level(struct roster *c, uint32_t level);
-#define ROSTER_LEVEL_JOBS 8u
-#define ROSTER_LEVEL_CHAINS 10u
-#define ROSTER_LEVEL_SLOTS 11u
-#define ROSTER_LEVEL_RECEIVE 11u
-#define ROSTER_LEVEL_JOBS_ERROR                                                                    \
-        " are not available until every node of the cluster runs a version that has them (feature level 8; see drmqctl nodes)"
 /* Nodes that are known; 0: none has been asked yet. */
 unsigned roster_n_nodes(const struct roster *c);
 

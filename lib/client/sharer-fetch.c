@@ -207,13 +207,8 @@ static int answer_check_table(const struct frame *answer) {
         return pos == answer->body.size ? 0 : -EPROTO;
 }
 
-bool sharer_has_met_busy(const struct sharer *s) {
-        return s->has_met_busy;
-}
-
 /* What is wrong with a partition. Return: what follows for the seat, as an error of its own. */
 static uint32_t share_on_error(struct share *sh, const Drmq__Proto__Error *e) {
-        sh->claim->sharer->has_met_busy |= e->code == DRMQ_ERROR_BUSY;
         roster_on_retry(sh->claim->sharer->roster, e);
         if (roster_error_is_leadership(e->code) || drmq_error_is_retriable(e->code))
                 return e->code;

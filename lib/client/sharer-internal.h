@@ -96,9 +96,8 @@ struct share {
         uint64_t anew_offset;  /* the same of one that is deleted while we are in it */
         uint64_t group_id;
         uint32_t n_resets;
-        uint64_t n_announced; /* leased to the member, according to the last join response */
-        bool is_asked;        /* the claim's call is about it */
-        bool is_resolved;     /* first_offset is known */
+        bool is_asked;    /* the claim's call is about it */
+        bool is_resolved; /* first_offset is known */
         bool is_joined;
         bool is_named;                                     /* by the answer that is being read */
         char *why_paused;                                  /* the group, here; NULL: it is not */
@@ -215,7 +214,6 @@ struct sharer {
         char *group, *name;
         uint64_t id;
         uint32_t lease_ms; /* the shortest of what was told */
-        bool has_met_busy; /* sharer_has_met_busy() */
         struct roster_watch watch;
         struct list claims;
         struct map topics; /* claims by name */

@@ -183,7 +183,6 @@ seat_pack_leave(const struct seat *t, uint64_t *ids, size_t n, Drmq__Proto__Grou
         m->partition_id = ids;
         m->n_partition_id = n;
         m->keeps_leases = seat_keeps_leases(t);
-        m->is_unseen = t->sharer->config.leaves_unseen;
 }
 
 void seat_leave(struct seat *t) {
@@ -390,7 +389,6 @@ static void share_on_joined(struct share *sh, const Drmq__Proto__GroupJoined *p)
                 share_forget(sh);
         sh->group_id = p->group_id;
         sh->n_resets = p->n_resets;
-        sh->n_announced = p->n_leased;
         sh->is_joined = true;
         list_remove(&sh->in_unjoined);
         sh->first_offset = sh->anew_offset;

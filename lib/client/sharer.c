@@ -249,27 +249,6 @@ int sharer_subscription_result(struct sharer *s, const char *topic) {
         return c->was_ready;
 }
 
-bool sharer_has_subscription_result(const struct sharer *s, const char *topic) {
-        const struct claim *c = claim_find(s, topic);
-
-        return !c || c->state == CLAIM_WAITING || c->state == CLAIM_FAILED || c->was_ready ||
-               c->is_told;
-}
-
-bool sharer_has_announced(const struct sharer *s) {
-        MAP_FOREACH(&s->shares, n) {
-                const struct share *sh = CONTAINER_OF(n, struct share, by_id);
-                uint64_t n_arrived = 0;
-
-                LIST_FOREACH(&sh->parcels, p, struct parcel, link)
-                        for (size_t i = 0; i < p->n; i++)
-                                n_arrived += p->runs[i].last + 1 - p->runs[i].first;
-                if (n_arrived < sh->n_announced)
-                        return false;
-        }
-        return true;
-}
-
 void sharer_subscription_tell(struct sharer *s, const char *topic) {
         struct claim *c = claim_find(s, topic);
 
@@ -311,12 +290,6 @@ bool sharer_next_pause(struct sharer *s, const char **ret_topic, const char **re
         *ret_topic = c->topic;
         *ret_why = c->why_paused;
         return true;
-}
-
-const char *sharer_why_paused(const struct sharer *s, const char *topic) {
-        const struct claim *c = claim_find(s, topic);
-
-        return c ? c->why_paused : NULL;
 }
 
 bool sharer_next_skip(struct sharer *s, struct sharer_skip *ret) {

@@ -69,8 +69,7 @@ struct sharer_config {
         uint32_t reader;        /* likewise */
         bool auto_ack;          /* what a take has handed out is acknowledged by the next one */
         bool wait_for_topic;
-        bool keeps_leases;  /* sharer_leave() leaves to others what was handed out */
-        bool leaves_unseen; /* what it has when it leaves does not count as delivered */
+        bool keeps_leases; /* sharer_leave() leaves to others what was handed out */
         size_t fetch_bytes;
         size_t buffer_bytes;
         usec_t timeout_usec; /* of what is asked on the way */
@@ -130,12 +129,6 @@ int sharer_subscribe(struct sharer *s, const char *topic, enum consumer_from fro
  * -ENOENT no such topic; -EBUSY the group is in single mode there; another error, -EAGAIN where nobody
  * leads. The subscription is gone after an error but -EINPROGRESS. */
 int sharer_subscription_result(struct sharer *s, const char *topic);
-/* Whether sharer_subscription_result() would return anything but -EINPROGRESS. */
-bool sharer_has_subscription_result(const struct sharer *s, const char *topic);
-/* Before the first take: whether all messages that were leased to the member when it joined have arrived. */
-bool sharer_has_announced(const struct sharer *s);
-/* Whether a node has ever reported that it cannot read this member's messages for the moment. */
-bool sharer_has_met_busy(const struct sharer *s);
 /* Its result is not going to be asked for: what goes wrong with it is told by sharer_take(). */
 void sharer_subscription_tell(struct sharer *s, const char *topic);
 /* What of it is not settled is given back; messages that were handed out stay until the next take.
@@ -145,8 +138,6 @@ int sharer_unsubscribe(struct sharer *s, const char *topic);
 /* Tells of the topics on which the group is paused: of each once, and again when that has changed. Return:
  * whether there is one more, and in words why; borrows until the loop runs. */
 bool sharer_next_pause(struct sharer *s, const char **ret_topic, const char **ret_why);
-/* Why the group is paused on a partition of @topic, or NULL. It is valid until the loop runs. */
-const char *sharer_why_paused(const struct sharer *s, const char *topic);
 /* Reports skipped messages, each once. Returns whether there was a report; its topic is borrowed until the
  * loop runs. */
 bool sharer_next_skip(struct sharer *s, struct sharer_skip *ret);

@@ -58,7 +58,7 @@ int job_resolve(drmq_client *c, const char *topic, const char *text, struct drmq
         if (job_id_parse(text, ret) >= 0)
                 return 1;
         r = client_find_job(c, topic, strncmp(text, "id:", n) == 0 ? text + n : text, ret);
-        if ((r != 0 && r != -EOPNOTSUPP) || n_digits == 0 || text[n_digits] != ':')
+        if (r != 0 || n_digits == 0 || text[n_digits] != ':')
                 return r;
         client_say(c, "\"%.64s\" is neither PARTITION:OFFSET nor the id of a job", text);
         return -EINVAL;

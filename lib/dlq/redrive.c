@@ -195,7 +195,7 @@ int redrive_send_apart(struct redrive *d,
                 r = drmq_operation_wait(op);
         drmq_operation_free(op);
         if (r < 0)
-                return r == -EOPNOTSUPP ? -EXDEV : r;
+                return r;
         r = drmq_member_ack(d->member, &d->lease, 1);
         return r < 0 ? r : drmq_member_flush(d->member);
 }

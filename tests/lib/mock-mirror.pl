@@ -13,12 +13,11 @@
 #     run=LAG   reports that lag until the topic is promoted
 #     fail      reports that the source is unreachable
 #     stall=MS  reports that it has a lag, and has made no progress for that long
-#     old=CODE  acts as a node of 0.4.0 on the socket ./relay, and fails to list TOPIC ("mirrors" or "schedules") with that error
 use strict;
 use warnings;
 use IO::Socket::UNIX;
 
-use constant { CREATE => 5, ALTER => 6, SHARDS => 42, CONFIG => 72, SCHEDULES => 79, MIRRORS => 82, REPORT => 83, APPEND => 86, SYNC => 88, MIRRORING => 1 };
+use constant { CREATE => 5, ALTER => 6, CONFIG => 72, MIRRORS => 82, REPORT => 83, APPEND => 86, SYNC => 88, MIRRORING => 1 };
 
 my ($path, $topic, @steps) = @ARGV;
 my $socket = IO::Socket::UNIX->new(Peer => $path) or die "Cannot connect: $!\n";
@@ -117,31 +116,6 @@ sub report {
         return decode(call(REPORT, string(1, $report . ($check ? chr(7 << 3 | 1) . $check : '')))->{2});
 }
 
-sub relay {
-        my ($code) = @_;
-        my $listener = IO::Socket::UNIX->new(Local => 'relay.new', Listen => 1) or die "Cannot listen: $!\n";
-
-        rename 'relay.new', 'relay';
-        my $client = $listener->accept;
-        read($client, my $greeting, 8);
-        print $client "DRMQ\x01\x01\x00\x00";
-        while (read $client, my $request, 32) {
-                my ($length, $type, $id) = unpack 'V x8 v x2 Q<', $request;
-
-                read $client, $request, $length - 32, 32;
-                if ($type == ($topic eq 'mirrors' ? MIRRORS : SCHEDULES)) {
-                        print $client frame(0, 1, $id, string(1, number(1, $code) . string(2, 'mock failure')));
-                        next;
-                }
-                # Without its fields, this request gets no list of problems.
-                print $socket $type == SHARDS ? frame(SHARDS, 0, $id, '') : $request;
-                my $prelude = take(32);
-                print $client $prelude, take(unpack('V', $prelude) - 32);
-        }
-        unlink 'relay';
-        return;
-}
-
 alarm 120;
 print $socket "DRMQ\x01\x01\x00\x00";
 take(8);
@@ -156,7 +130,6 @@ for (@steps) {
         call(CONFIG, string(1, $topic) . string(2, string(1, 'share.record.lock.duration.ms') . string(2, $n))) if $step eq 'config';
         call(REPORT, string(1, string(1, $topic) . number(2, 1) . string(6, 'no source'))) if $step eq 'fail';
         call(REPORT, string(1, string(1, $topic) . number(2, 1) . number(4, 1) . number(10, $n))) if $step eq 'stall';
-        relay($n) if $step eq 'old';
         next if $step ne 'run';
         for (my $mirror = report($n, 0); $mirror->{2} == MIRRORING; $mirror = report($n, 0, $mirror->{10})) {
                 select undef, undef, undef, 0.2;

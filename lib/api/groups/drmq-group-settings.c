@@ -34,16 +34,7 @@ static int on_settings(int r, const ProtobufCMessage *answer, void *userdata) {
 
 static int
 ask(drmq_client *c, uint64_t target, const Drmq__Proto__GroupAlterRequest *m, struct reading *x) {
-        const int r = client_call_to(c, target, FRAME_GROUP_ALTER, m, x ? on_settings : NULL, x);
-
-        if (r < 0 && c->error_code == DRMQ_ERROR_INVALID_NAME && scope_is_valid(m->group)) {
-                client_say(c, QUEUE_SETTINGS_LEVEL_ERROR);
-                return -EOPNOTSUPP;
-        }
-        if (r != drmq_error_to_errno(DRMQ_ERROR_UNKNOWN_TYPE))
-                return r;
-        client_say(c, "the node is too old to store group settings");
-        return -EOPNOTSUPP;
+        return client_call_to(c, target, FRAME_GROUP_ALTER, m, x ? on_settings : NULL, x);
 }
 
 /* Waits until each shard that has the group has logged its settings. */
@@ -150,13 +141,9 @@ int client_configured_groups(drmq_client *c,
                              void (*on_group)(const char *name, void *userdata),
                              void *userdata) {
         const Drmq__Proto__GroupAlterRequest m = DRMQ__PROTO__GROUP_ALTER_REQUEST__INIT;
-        const int r = client_call(
-                c, FRAME_GROUP_ALTER, &m, on_names, &(struct listing){ on_group, userdata });
 
-        if (r >= 0 || c->error_code != DRMQ_ERROR_INVALID_NAME)
-                return r;
-        client_say(c, "the node is too old to list the settings of groups; upgrade it");
-        return -EOPNOTSUPP;
+        return client_call(
+                c, FRAME_GROUP_ALTER, &m, on_names, &(struct listing){ on_group, userdata });
 }
 
 struct queue_listing {

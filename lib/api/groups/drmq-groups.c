@@ -298,7 +298,7 @@ static int take_group(struct groups *gs, const Drmq__Proto__GroupStatus *m) {
         return take_group_members(gs->client, m, g);
 }
 
-/* The list of leases has a limit, and old nodes send none, so the totals are compared too. */
+/* The list of leases has a limit, so the totals are compared too. */
 static bool sharer_lacks_leases(const struct sharer *s, const Drmq__Proto__GroupsResponse *m) {
         for (size_t i = 0; i < m->n_lease; i++) {
                 const Drmq__Proto__GroupLease *l = m->lease[i];
@@ -460,10 +460,6 @@ static int on_leases(int r, const ProtobufCMessage *answer, void *userdata) {
 
         if (r < 0)
                 return r;
-        if (!m->has_leases) {
-                client_say(l->client, "the node is too old to list leases; upgrade drmqd");
-                return -EOPNOTSUPP;
-        }
         if (m->next_group_id != 0 && m->next_group_id <= l->next_group_id)
                 return client_no_sense(l->client);
         l->next_group_id = m->next_group_id;
@@ -1059,12 +1055,10 @@ commit_on_shard(drmq_client *c, const struct drmq_group_info *infos, size_t n, u
         m.group = (char *) infos[0].group;
         m.position = pointers;
         m.call = client_new_call(c);
-        /* Older nodes accept a name with a dot only for an ordered group. */
         return client_call_to(c,
                               shard,
-                              group_name_is_valid(m.group) && !strchr(m.group, '.')
-                                      ? FRAME_POSITION_COMMIT
-                                      : FRAME_ORDERED_COMMIT,
+                              group_name_is_valid(m.group) ? FRAME_POSITION_COMMIT
+                                                           : FRAME_ORDERED_COMMIT,
                               &m,
                               /* on_answer= */ NULL,
                               /* userdata= */ NULL);
@@ -1146,7 +1140,7 @@ _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *top
                                       n,
                                       places.shards,
                                       places.n_shards);
-        if (r <= 0)
+        if (r < 0)
                 return r;
 
         /* The group may have joined a partition before the marks were stored. */
@@ -1183,14 +1177,13 @@ _public_ int drmq_group_delete(drmq_client *c, const char *group, const char *to
                 r = delete_all(c, infos, n);
         for (size_t i = 0; r >= 0 && i < n; i++)
                 if (infos[i].is_paused)
-                        return MIN(pause_marks_store(c,
-                                                     DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE,
-                                                     /* is_whole_group= */ false,
-                                                     infos,
-                                                     n,
-                                                     /* shards= */ NULL,
-                                                     0),
-                                   0);
+                        return pause_marks_store(c,
+                                                 DRMQ__PROTO__GROUP_CHANGE__GROUP_DELETE,
+                                                 /* is_whole_group= */ false,
+                                                 infos,
+                                                 n,
+                                                 /* shards= */ NULL,
+                                                 0);
         return r;
 }
 
@@ -1200,7 +1193,7 @@ static int topic_is_acked(drmq_client *c, const char *topic) {
         const int r = drmq_topics_usage(c, topic, &usage, &n);
 
         if (r < 0)
-                return r == -EOPNOTSUPP ? 0 : r;
+                return r;
         return usage->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED;
 }
 

@@ -27,10 +27,6 @@
 #define PUSH_USEC 100u
 #define HOST_NAME_BYTES 65u
 
-#define DECLINE_LEVEL 11u
-#define CANCELLED_LEVEL 13u
-#define SNOOZE_LEVEL 12u /* FEATURE_LEVEL_SNOOZES of the broker */
-
 /* A run that has ended, and whose lease is not settled yet. */
 struct noted_run {
         struct drmq_lease lease;
@@ -679,15 +675,6 @@ drmq_member_nack(drmq_member *m, const struct drmq_lease *leases, size_t n, uint
 
 _public_ int
 drmq_member_snooze(drmq_member *m, const struct drmq_lease *leases, size_t n, uint64_t delay_usec) {
-        assert_return(m, -EINVAL);
-
-        /* An older node would reject the acknowledgements in the same request too. */
-        if (roster_feature_level(m->client->roster) < SNOOZE_LEVEL) {
-                const int r = client_check_level(m->client, SNOOZE_LEVEL, "snoozes");
-
-                if (r < 0)
-                        return r;
-        }
         return member_settle(m, leases, n, SETTLE_SNOOZE, delay_usec, /* report= */ NULL);
 }
 
@@ -742,10 +729,6 @@ _public_ int drmq_member_nack_with_reason(drmq_member *m,
 
         assert_return(m && lease && reason, -EINVAL);
 
-        if (m->sharer && roster_feature_level(m->client->roster) < ROSTER_LEVEL_JOBS) {
-                client_say(m->client, "reasons in a nack" ROSTER_LEVEL_JOBS_ERROR);
-                return -EOPNOTSUPP;
-        }
         report.group_id = lease->group_id;
         report.n_resets = lease->n_resets;
         report.offset = lease->offset;
@@ -1064,13 +1047,7 @@ static int member_finish(drmq_member *m,
 int member_complete(drmq_member *m,
                     const struct drmq_lease *lease,
                     const struct job_result *result) {
-        /* An older leader would store an empty result. The call lets the client learn the present level. */
-        const int r = result->is_too_large ? client_check_level(m->client,
-                                                                FEATURE_LEVEL_LARGE_RESULTS,
-                                                                "results that are too large")
-                                           : 0;
-
-        return r < 0 ? r : member_finish(m, lease, result, /* nack= */ NULL);
+        return member_finish(m, lease, result, /* nack= */ NULL);
 }
 
 int member_decline(drmq_member *m,
@@ -1081,18 +1058,12 @@ int member_decline(drmq_member *m,
                                    .delay_usec = delay_usec,
                                    .reason = reason };
 
-        if (roster_feature_level(m->client->roster) < DECLINE_LEVEL)
-                return drmq_member_release(m, lease, 1);
         (void) take_run(m, lease, &(struct noted_run){});
         return member_finish(m, lease, /* result= */ NULL, &nack);
 }
 
 uint32_t member_attempt(const drmq_member *m, size_t i, bool *ret_is_last) {
         return sharer_attempt(m->sharer, i, ret_is_last);
-}
-
-int client_check_reports_cancelled(drmq_client *c) {
-        return client_check_level(c, CANCELLED_LEVEL, "notifications of cancelled jobs");
 }
 
 void member_ask_cancelled(drmq_member *m) {

@@ -11,12 +11,6 @@
 
 #define PARTITIONS_PER_REQUEST 10000u
 
-static int explain(drmq_client *c, int r) {
-        if (r == -EOPNOTSUPP)
-                client_say(c, "the broker does not support ordered groups; upgrade drmqd");
-        return r;
-}
-
 static int check_name(drmq_client *c, const char *what, const char *name) {
         if (wide_name_is_valid(name))
                 return 0;
@@ -119,10 +113,7 @@ static int call_member(drmq_client *c,
                 return r;
         q->group = (char *) group;
         q->member = (char *) member;
-        return explain(
-                c,
-                client_call_to(
-                        c, ROSTER_SHARD_METADATA, FRAME_ORDERED_MEMBER, q, on_member, &call));
+        return client_call_to(c, ROSTER_SHARD_METADATA, FRAME_ORDERED_MEMBER, q, on_member, &call);
 }
 
 _public_ int drmq_ordered_join(drmq_client *c,
@@ -228,7 +219,7 @@ _public_ int drmq_ordered_members(drmq_client *c,
         if (kept && l.n > 0)
                 memcpy(kept, l.members, l.n * sizeof(*kept));
         mem_free(l.members);
-        if (r < 0 && r != -EOPNOTSUPP) /* a broker without the request has no such groups */
+        if (r < 0)
                 return r;
         if (!kept)
                 return client_no_memory(c);
@@ -314,7 +305,7 @@ static int for_each_batch(drmq_client *c,
                 r = each(&b, request);
                 i += b.n;
         }
-        return explain(c, r);
+        return r;
 }
 
 static int on_offsets(int r, const ProtobufCMessage *answer, void *userdata) {
@@ -498,15 +489,10 @@ _public_ int drmq_ordered_reject(drmq_client *c,
         q.text.len = MIN(rejection->text_size, (size_t) DRMQ_FAILURE_TEXT_MAX);
         if (q.text.len > 0)
                 q.text.data = (uint8_t *) rejection->text + rejection->text_size - q.text.len;
-        r = client_call_to(c,
-                           partition->shard,
-                           FRAME_ORDERED_REJECT,
-                           &q,
-                           /* on_answer= */ NULL,
-                           /* userdata= */ NULL);
-        if (r == -EOPNOTSUPP)
-                client_say(
-                        c,
-                        "ordered groups have no dead letters until every node runs version 0.4 or later; upgrade drmqd");
-        return r;
+        return client_call_to(c,
+                              partition->shard,
+                              FRAME_ORDERED_REJECT,
+                              &q,
+                              /* on_answer= */ NULL,
+                              /* userdata= */ NULL);
 }

@@ -4,18 +4,12 @@
 #include "api/api.h"
 #include "base/alloc.h"
 
-static int on_stored(int r, const ProtobufCMessage *answer, _unused_ void *userdata) {
-        return r < 0 ? r
-                     : ((const Drmq__Proto__GroupAlterResponse *) (const void *) answer)
-                               ->keeps_pauses;
-}
-
 static int ask(drmq_client *c, uint64_t shard, const Drmq__Proto__GroupAlterRequest *m) {
         return client_call_to(c,
                               shard,
                               FRAME_GROUP_ALTER,
                               m,
-                              on_stored,
+                              /* on_answer= */ NULL,
                               /* userdata= */ NULL);
 }
 
@@ -29,7 +23,7 @@ static int await_joins(drmq_client *c, char *group, const uint64_t *shards, size
                 m.shard = shards[i];
                 r = ask(c, m.shard, &m);
         }
-        return r < 0 ? r : 1;
+        return r;
 }
 
 int pause_marks_store(drmq_client *c,
@@ -63,9 +57,7 @@ int pause_marks_store(drmq_client *c,
         m.call = client_new_call(c);
 
         r = ask(c, ROSTER_SHARD_METADATA, &m);
-        if (r == drmq_error_to_errno(DRMQ_ERROR_UNKNOWN_TYPE))
-                return 0;
-        if (r > 0)
+        if (r >= 0)
                 r = await_joins(c, m.group, shards, n_shards);
         if (r < 0) {
                 memcpy(why, c->text, sizeof(why));

@@ -6,8 +6,8 @@
 #include "drmq.h"
 #include "proto/drmq.pb-c.h"
 
-/* Call it after the group has been paused, resumed or deleted on the @n partitions. It returns 1 once every later join
- * on @shards sees the change, 0 if the cluster is too old to store it, or a negative errno. */
+/* Call it after the group has been paused, resumed or deleted on the @n partitions. It returns 0 once every later join
+ * on @shards sees the change, or a negative errno. */
 int pause_marks_store(drmq_client *c,
                       Drmq__Proto__GroupChange change,
                       bool is_whole_group,

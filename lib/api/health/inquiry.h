@@ -20,7 +20,7 @@ struct inquiry {
         struct census census;
         struct report *reports; /* of the other nodes, in the order of the census */
         bool lacks_quorum;      /* according to the first node */
-        bool is_settling, is_electing, has_old_node, has_unreachable_node;
+        bool is_settling, is_electing, has_unreachable_node;
 };
 
 void inquiry_done(struct inquiry *x);

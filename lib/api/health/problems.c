@@ -86,6 +86,11 @@ static int take_census(struct inquiry *x) {
         return 0;
 }
 
+static void list_of(const Drmq__Proto__ShardsResponse *m, struct problem_list *l) {
+        if (m->problems)
+                problems_decode(m->problems, l);
+}
+
 int inquiry_ask_first(struct inquiry *x) {
         const Drmq__Proto__NodesRequest q = DRMQ__PROTO__NODES_REQUEST__INIT;
         int r;
@@ -95,7 +100,10 @@ int inquiry_ask_first(struct inquiry *x) {
                 r = client_call(x->client, FRAME_NODES, &q, inquiry_keep, (void *) &x->nodes);
         if (r < 0)
                 return r;
+        if (!x->first->problems)
+                return client_no_sense(x->client);
 
+        list_of(x->first, &x->own);
         return take_census(x) < 0 ? client_no_memory(x->client) : 0;
 }
 
@@ -210,141 +218,28 @@ int inquiry_ask_all(struct inquiry *x) {
         return r;
 }
 
-/* ---- Nodes before version 0.5.0 send no list ---- */
-
-static void add_old(struct problem_list *l, enum problem_id id, uint64_t node_id, uint64_t shard) {
-        problem_add(l,
-                    id,
-                    node_id,
-                    shard,
-                    "shard %" PRIu64 " %s",
-                    shard,
-                    id == PROBLEM_DISK_FULL      ? "rejects writes: disk space is low"
-                    : id == PROBLEM_DATA_CORRUPT ? "has corrupt regions"
-                                                 : "differs from another replica");
-}
-
-static void
-add_old_views(struct inquiry *x, const Drmq__Proto__ShardsResponse *m, struct problem_list *l) {
-        for (size_t i = 0; i < m->n_shortfall; i++)
-                problem_add(l,
-                            PROBLEM_PLACEMENT_UNMET,
-                            0,
-                            m->shortfall[i]->shard,
-                            "%s",
-                            m->shortfall[i]->text);
-        for (size_t i = 0; i < m->n_shard; i++)
-                if (streq(m->shard[i]->role, "leader"))
-                        problems_of_members(l, &x->census, m->shard[i]);
-}
-
-/* A leader of any version knows this of its followers. Their own lists take precedence. */
-static void add_old_members(const Drmq__Proto__ShardView *view, struct problem_list *l) {
-        for (size_t i = 0; i < view->n_member; i++) {
-                if (view->member[i]->is_short_of_space)
-                        add_old(l, PROBLEM_DISK_FULL, view->member[i]->node_id, view->shard);
-                if (view->member[i]->is_damaged)
-                        add_old(l, PROBLEM_DATA_CORRUPT, view->member[i]->node_id, view->shard);
-        }
-}
-
-static int add_old_status(struct inquiry *x, struct problem_list *l) {
-        const struct drmq_node_info *n;
-        const int r = drmq_status(x->client, &n);
-
-        if (r < 0)
-                return r;
-        problems_of_nodes(l, &x->census);
-        if (x->nodes->ignores_peers)
-                problem_add(l,
-                            PROBLEM_PEERS_IGNORED,
-                            0,
-                            PROBLEM_NO_SHARD,
-                            "this one-node cluster ignores --peers and --join");
-        if (n->security_problem[0]) /* such a node sends only the text */
-                problem_add(l,
-                            strstr(n->security_problem, "TLS") ? PROBLEM_CERTIFICATE
-                                                               : PROBLEM_LOGINS_SUSPENDED,
-                            n->node_id,
-                            PROBLEM_NO_SHARD,
-                            "%s",
-                            n->security_problem);
-        for (const struct drmq_shard_info *s = n->shards; s < n->shards + n->n_shards; s++) {
-                if (s->is_short_of_space)
-                        add_old(l, PROBLEM_DISK_FULL, n->node_id, s->shard);
-                if (s->n_damaged_regions > 0)
-                        add_old(l, PROBLEM_DATA_CORRUPT, n->node_id, s->shard);
-                if (s->differs)
-                        add_old(l, PROBLEM_REPLICAS_DIFFER, n->node_id, s->shard);
-        }
-        return 0;
-}
-
-/* Takes the result of a listing. A release without the feature, or a user without the right, is not a problem. */
-static bool is_listed(int r, enum problem_id id, const char *what, struct problem_list *l) {
-        const bool is_unreachable = r == -ETIMEDOUT || r == -ENOTCONN || r == -EAGAIN;
-
-        if (r < 0 && r != -EOPNOTSUPP && r != -EPERM && r != -EACCES && r != -EUSERS)
-                problem_add(l,
-                            is_unreachable ? PROBLEM_NODE_UNREACHABLE : id,
-                            0,
-                            PROBLEM_NO_SHARD,
-                            "the %s cannot be listed (%s)",
-                            what,
-                            strerrordesc_np(-r) ?: "unknown error");
-        return r >= 0;
-}
-
-/* These requests need leaders, so they are made only in a cluster that is otherwise healthy. */
-static void add_old_listings(drmq_client *c, struct problem_list *l) {
-        const usec_t timeout_usec = c->timeout_usec;
-        const struct drmq_schedule_info *schedules;
-        const struct drmq_scrub_info *scrub;
-        const struct drmq_mirror *mirrors;
-        size_t n;
-
-        c->timeout_usec = MIN(timeout_usec, NODE_USEC);
-        if (drmq_scrub(c, /* start= */ false, &scrub) >= 0)
-                for (size_t i = 0; i < scrub->n_corrupt_nodes; i++)
-                        problem_add(l,
-                                    PROBLEM_DATA_CORRUPT,
-                                    scrub->corrupt_nodes[i],
-                                    PROBLEM_NO_SHARD,
-                                    "it has corrupt data");
-        if (is_listed(drmq_schedules_list(c, /* name= */ NULL, &schedules, &n),
-                      PROBLEM_SCHEDULES_STUCK,
-                      "schedules",
-                      l))
-                for (size_t i = 0; i < n; i++)
-                        if (schedules[i].state == DRMQ_SCHEDULE_BLOCKED ||
-                            schedules[i].state == DRMQ_SCHEDULE_SUSPENDED)
-                                problem_add(l,
-                                            PROBLEM_SCHEDULES_STUCK,
-                                            0,
-                                            PROBLEM_NO_SHARD,
-                                            "a schedule cannot fire");
-        if (is_listed(drmq_mirrors_list(c, &mirrors, &n), PROBLEM_MIRRORS_FAILING, "mirrors", l))
-                for (size_t i = 0; i < n; i++)
-                        if (mirrors[i].problem[0])
-                                problem_add(l,
-                                            PROBLEM_MIRRORS_FAILING,
-                                            0,
-                                            PROBLEM_NO_SHARD,
-                                            "a mirror is not being copied");
-        c->timeout_usec = timeout_usec;
-}
-
 /* ---- Merging ---- */
 
-static int
-list_of(struct inquiry *x, const Drmq__Proto__ShardsResponse *m, struct problem_list *l) {
-        if (m->problems) {
-                problems_decode(m->problems, l);
-                return 0;
+/* A leader knows this of its followers, which matters if they do not respond. Their own lists take precedence. */
+static void add_members(const Drmq__Proto__ShardView *view, struct problem_list *l) {
+        for (size_t i = 0; i < view->n_member; i++) {
+                const uint64_t id = view->member[i]->node_id;
+
+                if (view->member[i]->is_short_of_space)
+                        problem_add(l,
+                                    PROBLEM_DISK_FULL,
+                                    id,
+                                    view->shard,
+                                    "shard %" PRIu64 " rejects writes: disk space is low",
+                                    view->shard);
+                if (view->member[i]->is_damaged)
+                        problem_add(l,
+                                    PROBLEM_DATA_CORRUPT,
+                                    id,
+                                    view->shard,
+                                    "shard %" PRIu64 " has corrupt regions",
+                                    view->shard);
         }
-        x->has_old_node = true;
-        add_old_views(x, m, l);
-        return m == x->first ? add_old_status(x, l) : 0;
 }
 
 static const Drmq__Proto__ShardView *view_in(const Drmq__Proto__ShardsResponse *m, uint64_t shard) {
@@ -428,8 +323,8 @@ check_leader(struct inquiry *x, const Drmq__Proto__ShardView *first, struct prob
                 is_named = true;
                 is_led |= streq(v->role, "leader") || is_unheard(x, v->leader_node_id);
                 x->is_settling |= streq(v->role, "leader") && shard_view_is_settling(v);
-                if (x->has_old_node || x->has_unreachable_node)
-                        add_old_members(v, l);
+                if (x->has_unreachable_node)
+                        add_members(v, l);
         }
         /* The leadership has moved between two responses. */
         x->is_settling |= is_named && !is_led;
@@ -469,7 +364,7 @@ static void add_unreachable(const struct inquiry *x, uint64_t node_id, struct pr
                             node_id);
 }
 
-/* Nodes run these checks too, but old ones do not. */
+/* Nodes run these checks too, but each has only its own view of the links. */
 static void check_failover(struct inquiry *x, struct problem_list *l) {
         const bool is_healthy = problem_list_is_healthy(l);
 
@@ -482,7 +377,7 @@ static void check_failover(struct inquiry *x, struct problem_list *l) {
                         problems_of_failover(l, &x->census, v);
         }
         problems_of_links(l, &x->census);
-        /* An old node reports a new link only with its next ping. */
+        /* The responses are from different moments, so only one of them may show a new link. */
         x->is_settling |= problem_list_count(l, PROBLEM_LINK_DOWN) > 0;
 }
 
@@ -497,7 +392,7 @@ static bool merge(struct inquiry *x, struct problem_list *l) {
                 struct report *p = x->reports + i;
 
                 if (p->response) {
-                        (void) list_of(x, p->response, &other);
+                        list_of(p->response, &other);
                         problem_list_merge(l, &other, /* is_first= */ false, here);
                 } else if (p->is_awaited && x->census.nodes[i].is_up && !x->lacks_quorum) {
                         add_unreachable(x, x->census.nodes[i].id, l);
@@ -507,8 +402,6 @@ static bool merge(struct inquiry *x, struct problem_list *l) {
         for (size_t i = 0; i < x->first->n_shard; i++)
                 check_leader(x, x->first->shard[i], &derived);
         check_census(x, &derived);
-        if (x->client && x->has_old_node && problem_list_is_healthy(l) && derived.n == 0)
-                add_old_listings(x->client, &derived);
         problem_list_merge(l, &derived, /* is_first= */ true, here);
         check_failover(x, l);
         return x->lacks_quorum ? x->is_electing : x->is_settling;
@@ -519,7 +412,7 @@ int client_cluster_problems(drmq_client *c, struct problem_list *l) {
 
         for (;;) {
                 _cleanup_(inquiry_done) struct inquiry x = { .client = c };
-                int r = inquiry_ask_all(&x) ?: list_of(&x, x.first, &x.own);
+                int r = inquiry_ask_all(&x);
                 const bool is_settling = r >= 0 && merge(&x, l);
                 const usec_t now = now_monotonic_usec();
 
@@ -535,8 +428,11 @@ int client_cluster_problems(drmq_client *c, struct problem_list *l) {
 
 int client_node_problems(drmq_client *c, struct problem_list *l) {
         _cleanup_(inquiry_done) struct inquiry x = { .client = c };
+        const int r = inquiry_ask_first(&x);
 
-        return inquiry_ask_first(&x) ?: list_of(&x, x.first, l);
+        if (r >= 0)
+                list_of(x.first, l);
+        return r;
 }
 
 struct inquiry *inquiry_free(struct inquiry *x) {
@@ -552,7 +448,7 @@ int inquiry_new(drmq_client *c, struct inquiry **ret) {
         if (!x)
                 return client_no_memory(c);
         x->client = c;
-        r = inquiry_ask_first(x) ?: list_of(x, x->first, &x->own);
+        r = inquiry_ask_first(x);
         x->client = NULL;
         *ret = r < 0 ? inquiry_free(x) : x;
         return r;

@@ -18,7 +18,7 @@ struct batch_info {
 typedef int (*batch_visitor_t)(const struct batch_info *b, void *userdata);
 
 /* Visits the batches of @queue, or of all queues if it is NULL, and the follow-ups that are stuck.
- * Return: 0; 1 a partition has more than were visited; -EOPNOTSUPP the cluster is too old; another error of libdrmq. */
+ * Return: 0; 1 a partition has more than were visited; an error of libdrmq. */
 int client_list_batches(drmq_client *c, const char *queue, batch_visitor_t visit, void *userdata);
 /* Visits the running batch that the step @watch waits for, if its leader knows it. */
 int client_find_batch(drmq_client *c,
@@ -29,5 +29,3 @@ int client_find_batch(drmq_client *c,
 /* Lets a step of @queue go on that is held for lack of rights.
  * Return: 0; -EINVAL it is not held; -ENOENT there is no such step; another error of libdrmq. */
 int client_approve_step(drmq_client *c, const char *queue, struct drmq_job_id step);
-/* Whether the last responses have shown that the cluster runs steps itself. */
-bool client_leader_runs_steps(const drmq_client *c);

@@ -16,10 +16,6 @@ struct listing {
         void *userdata;
 };
 
-bool client_leader_runs_steps(const drmq_client *c) {
-        return c->roster && roster_feature_level(c->roster) >= FEATURE_LEVEL_LEADER_STEPS;
-}
-
 static int on_rows(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__BatchListResponse *m = (const void *) answer;
         const struct listing *l = userdata;
@@ -67,8 +63,6 @@ int client_list_batches(drmq_client *c, const char *queue, batch_visitor_t visit
 
         client_forget(c);
         r = client_ask_topics(c, queue, &ts);
-        if (r >= 0 && ts.feature_level < FEATURE_LEVEL_LEADER_STEPS)
-                r = client_check_level(c, FEATURE_LEVEL_LEADER_STEPS, "lists of batches");
         if (r >= 0 && queue) {
                 r = strlen(queue) > STEP_ORIGIN_MAX
                             ? -ENOENT
@@ -98,7 +92,7 @@ int client_find_batch(drmq_client *c,
 
         client_forget(c);
         r = client_find_topic(c, step_name(queue, name), &t);
-        if (r < 0 || !client_leader_runs_steps(c) || watch.partition >= t->n_partitions)
+        if (r < 0 || watch.partition >= t->n_partitions)
                 return MIN(r, 0);
         r = list_partition(c, t, &l);
         return MIN(r, 0);
@@ -112,8 +106,6 @@ int client_approve_step(drmq_client *c, const char *queue, struct drmq_job_id st
 
         client_forget(c);
         r = client_find_topic(c, step_name(queue, name), &t);
-        if (r >= 0)
-                r = client_check_level(c, FEATURE_LEVEL_STEP_MARKS, "approvals of steps");
         if (r < 0)
                 return r;
         if (step.partition >= t->n_partitions) {

@@ -17,21 +17,6 @@
 #include "base/dead-letter-name.h"
 #include "base/runs.h"
 
-static int call_leader(drmq_client *c,
-                       const struct drmq_partition_info *p,
-                       enum frame_type type,
-                       const void *message,
-                       int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata),
-                       void *userdata) {
-        const int r = client_call_to(c, p->shard, type, message, on_answer, userdata);
-
-        if (r == -EOPNOTSUPP)
-                client_say(c,
-                           "single jobs cannot be controlled until every node runs version 0.4 or "
-                           "later; upgrade drmqd");
-        return r;
-}
-
 static int check_group_name(drmq_client *c, const char *group) {
         if (group_name_is_valid(group))
                 return 0;
@@ -161,7 +146,7 @@ static int fill_page(struct page *p,
                 q.from_offset = p->cursor->offset;
                 q.limit = (uint32_t) (p->n_max - p->n);
                 q.without_contents = p->without_contents;
-                r = call_leader(p->client, partition, FRAME_JOB_LIST, &q, on_page, p);
+                r = client_call_to(p->client, partition->shard, FRAME_JOB_LIST, &q, on_page, p);
                 if (r == -ENOENT) {
                         cursor_advance(p->cursor, NULL);
                         p->n_unjoined += state != DRMQ_JOB_DEAD;
@@ -447,7 +432,7 @@ static int change_send(struct change *x, const struct drmq_partition_info *p) {
                 q.partition_id = p->id;
                 q.offset = x->offsets + x->n_handled;
                 q.n_offset = x->n - x->n_handled;
-                r = call_leader(x->client, p, FRAME_JOB_CHANGE, &q, on_changed, x);
+                r = client_call_to(x->client, p->shard, FRAME_JOB_CHANGE, &q, on_changed, x);
         }
         x->n = 0;
         return r;
@@ -490,7 +475,7 @@ static int retry_stray(struct change *x, struct letter_copier *copier, struct st
         q.partition_id = copier->from->id;
         q.offset = &stray->offset;
         q.n_offset = 1;
-        r = call_leader(x->client, copier->from, FRAME_JOB_CHANGE, &q, on_deleted, NULL);
+        r = client_call_to(x->client, copier->from->shard, FRAME_JOB_CHANGE, &q, on_deleted, NULL);
         if (r < 0)
                 return r;
         x->ids[x->n++] = stray->id;
@@ -586,7 +571,7 @@ change_range(struct change *x, const struct drmq_partition_info *p, struct lette
                 q.state = DRMQ__PROTO__JOB_STATE__JOB_DEAD;
                 q.from_offset = s.next;
                 q.limit = is_sparse ? JOB_LIST_MAX : JOB_CHANGE_MAX;
-                r = call_leader(x->client, p, FRAME_JOB_LIST, &q, on_letters, &s);
+                r = client_call_to(x->client, p->shard, FRAME_JOB_LIST, &q, on_letters, &s);
                 if (x->sweep && x->sweep->is_cancelled && x->sweep->is_cancelled()) {
                         x->is_stopped = true;
                         s.next = q.from_offset;

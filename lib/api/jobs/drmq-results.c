@@ -219,9 +219,7 @@ static void on_appended(struct call *call,
         if (r >= 0)
                 *a->place = (struct drmq_job_id){ m->partition, m->offset };
         else
-                client_say_of_call(a->client,
-                                   call,
-                                   call->code == DRMQ_ERROR_UNKNOWN_TYPE ? STEP_LEVEL_ERROR : text);
+                client_say_of_call(a->client, call, text);
 }
 
 int client_append_step(drmq_client *c,

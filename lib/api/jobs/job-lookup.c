@@ -20,17 +20,6 @@ struct search {
         int error;
 };
 
-static int call_find(struct search *s,
-                     uint64_t shard,
-                     const Drmq__Proto__JobFindRequest *q,
-                     int (*on_answer)(int r, const ProtobufCMessage *answer, void *userdata)) {
-        const int r = client_call_to(s->client, shard, FRAME_JOB_FIND, q, on_answer, s);
-
-        if (r == -EOPNOTSUPP)
-                client_say(s->client, JOB_IDS_LEVEL_ERROR);
-        return r;
-}
-
 static int on_found(int r, const ProtobufCMessage *answer, void *userdata) {
         const Drmq__Proto__JobFindResponse *m = (const void *) answer;
         struct search *s = userdata;
@@ -93,7 +82,8 @@ int client_search_job(drmq_client *c,
                                 s.numbers[s.n++] = i;
                         }
                 q.n_partition_id = s.n;
-                r = call_find(&s, t->partitions[first].shard, &q, on_found);
+                r = client_call_to(
+                        s.client, t->partitions[first].shard, FRAME_JOB_FIND, &q, on_found, &s);
         }
         if (r < 0)
                 return r;
@@ -163,7 +153,7 @@ static int ask_about(struct search *s,
         q.offset = offset;
         q.group = (char *) (group ?: "");
         q.with_details = with_details;
-        return call_find(s, p->shard, &q, on_described);
+        return client_call_to(s->client, p->shard, FRAME_JOB_FIND, &q, on_described, s);
 }
 
 int client_follow_job(drmq_client *c,
@@ -178,7 +168,7 @@ int client_follow_job(drmq_client *c,
                                 /* with_details= */ false);
 
         *offset = d.position.offset;
-        return r == -EOPNOTSUPP ? 0 : r;
+        return r;
 }
 
 static bool on_report(_unused_ size_t i, const struct job_report *report, void *userdata) {

@@ -109,18 +109,16 @@ static uint64_t take_back_expired(struct awaited_partition *p, const Drmq__Proto
 }
 
 static void note_totals(struct awaited_partition *p, const Drmq__Proto__JobCount *count) {
-        p->wait->lacks_unrun |= !count->totals;
-        if (count->totals && p->has_totals) {
+        if (p->has_totals) {
                 const uint64_t n_before = p->n_below + take_back_expired(p, count->totals);
 
                 explain_finished(p, count->totals, rise(count->n_unfinished, n_before));
-        } else if (count->totals) {
+        } else {
                 p->n_unrun[UNRUN_EXPIRED] += count->totals->n_expired_ahead;
                 p->n_unrun[UNRUN_CANCELLED] += count->totals->n_cancelled_ahead;
         }
-        p->has_totals = count->totals;
-        if (p->has_totals)
-                p->totals = *count->totals;
+        p->has_totals = true;
+        p->totals = *count->totals;
 }
 
 static void sum_unrun(struct queue_wait *w) {
@@ -155,8 +153,8 @@ static int on_counted(int r, const ProtobufCMessage *answer, void *userdata) {
         if (r < 0)
                 return r;
         count = m->n_job == 1 ? m->job[0]->count : NULL;
-        if (!count)
-                return -EOPNOTSUPP;
+        if (!count || !count->totals)
+                return client_no_sense(w->client);
         if (!grow(p->successors, p->n_allocated, p->n_successors + count->n_successor + 1))
                 return client_no_memory(w->client);
         for (size_t i = 0; i < count->n_successor; i++)
@@ -193,10 +191,6 @@ static int count_partition(struct awaited_partition *p, bool with_successors) {
                 r = client_call_to(c, p->shard, FRAME_JOB_FIND, &q, on_counted, p);
                 q.offset = p->cursor;
         } while (r >= 0 && q.offset > 0);
-        if (r == -EOPNOTSUPP)
-                client_say(
-                        c,
-                        "waiting for a whole topic needs version 0.9 on every node; upgrade drmqd");
         if (r == -ENOENT)
                 client_say(c, "the topic was deleted");
         if (p->n_successors > 1)

@@ -25,7 +25,6 @@ struct queue_wait {
         bool tracks_dead;  /* otherwise n_dead is set only at the end */
 
         uint64_t n_unfinished, n_dead, n_unrun[_UNRUN_MAX];
-        bool lacks_unrun; /* a node is too old to report that */
         /* Groups that have such jobs, or NULL. An absent group's name is empty if the topic has no group. */
         const char *paused_group, *absent_group, *failed_group;
 

@@ -57,8 +57,7 @@ int operation_report_progress(drmq_client *c,
                               size_t n,
                               uint64_t lease_usec,
                               drmq_operation **ret);
-/* After a receive or an extension: the attempt at job @i, and whether the worker of the previous one died. Returns 0
- * if the node is too old to report that, or to keep progress. */
+/* After a receive or an extension: the attempt at job @i, and whether the worker of the previous one died. */
 uint32_t operation_attempt(const drmq_operation *op, size_t i, bool *ret_has_crashed);
 /* Like drmq_acknowledge_and_receive(), for a worker that confirms starts. @confirms_from is as in GroupJoinRequest. */
 int operation_receive(drmq_client *c,
@@ -86,8 +85,6 @@ int64_t message_due_ms(const drmq_message *m);
 void member_note_run(drmq_member *m,
                      const struct drmq_lease *lease,
                      const struct run_report *report);
-/* Whether the client has seen a feature level at which no node ignores the limits of a receive. */
-bool client_has_queue_limits(const drmq_client *c);
 /* After a receive: whether job @i must not run before operation_confirm_start() has succeeded. */
 bool operation_awaits_start(const drmq_operation *op, size_t i);
 /* After an extension: whether job @i has been cancelled, so that its worker should stop and release it. */

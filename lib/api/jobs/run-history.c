@@ -211,8 +211,6 @@ static int ask_shards_once(struct reading *x, const struct run_filter *f) {
         for (; r >= 0 && q->shard < ROSTER_SHARDS_MAX; q->shard++)
                 if (is_wanted[q->shard])
                         r = client_call_to(c, q->shard, FRAME_RUNS, q, on_response, x);
-        if (r == -EOPNOTSUPP)
-                client_say(c, HISTORY_LEVEL_ERROR);
         if (r < 0 || q->n_after > 0 || (q->topic[0] && x->n_partitions >= n_partitions))
                 return r;
         /* Without a topic, a shard reports only a partition that has just left it. */

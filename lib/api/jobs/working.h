@@ -6,17 +6,15 @@
 #include "base/time.h"
 #include "drmq.h"
 
-/* Returns the number of the attempt at message @i of the last poll. Older nodes never report it as the last. */
+/* Returns the number of the attempt at message @i of the last poll. */
 uint32_t member_attempt(const drmq_member *m, size_t i, bool *ret_is_last);
-/* Returns a job that this worker cannot run, without using an attempt. It blocks. If the cluster is too old for that,
- * the job is released. Return: 0; -ESTALE; another negative errno. */
+/* Returns a job that this worker cannot run, without using an attempt. It blocks.
+ * Return: 0; -ESTALE; another negative errno. */
 int member_decline(drmq_member *m,
                    const struct drmq_lease *lease,
                    usec_t delay_usec,
                    const char *reason);
 
-/* Fails if the cluster is too old to report cancelled jobs to members. It blocks. */
-int client_check_reports_cancelled(drmq_client *c);
 /* Asks which of the member's jobs are cancelled, without waiting. member_is_cancelled() has the response later. */
 void member_ask_cancelled(drmq_member *m);
 bool member_is_cancelled(const drmq_member *m, const struct drmq_lease *lease);

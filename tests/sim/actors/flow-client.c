@@ -215,8 +215,6 @@ bool flow_receive(struct flow_slot *s, unsigned queue, struct flow_place *ret) {
                                &s->leaser) < 0)
                         abort();
         }
-        if (leaser_fallback(s->leaser))
-                receiver_step(leaser_fallback(s->leaser));
         if (!leaser_is_idle(s->leaser))
                 return false;
         if (leaser_result(s->leaser) > 0) {

@@ -143,8 +143,6 @@ static void take_as_member(struct sim_job_worker *w) {
 
 /* Takes the messages of a finished receive, and starts the next one. Some receives are cancelled. */
 static void take_by_receiving(struct sim_job_worker *w) {
-        if (w->leaser && leaser_fallback(w->leaser))
-                receiver_step(leaser_fallback(w->leaser));
         if (w->leaser && !w->is_calm && random_chance(&w->random, 1, 20))
                 leaser_cancel(w->leaser);
         if (w->leaser && !leaser_is_idle(w->leaser))

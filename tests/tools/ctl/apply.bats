@@ -219,13 +219,10 @@ END
         says 'a.conf:3: '
 }
 
-@test "the feature level and the bucket are checked in advance" {
+@test "a local retention is applied with a bucket" {
         mkdir bucket
-        start_drmqd_as cold --set log.sync=never --set cluster.feature_level=10 --set "cold.url=file://$PWD/bucket"
+        start_drmqd_as cold --set log.sync=never --set "cold.url=file://$PWD/bucket"
         DRMQ_BROKERS=$(cat "$BATS_FILE_TMPDIR/cold/address")
-        apply 2 '[topic a]|local-retention = 1d|[topic b]|max-partition-bytes = 1G'
-        says 'a.conf:3: .*feature level'
-        prints_nothing drmqctl export
         apply 0 '[topic a]|local-retention = 1d|[schedule s]|topic = a|every = 1d' --dev
         drmqctl export | grep -x 'local-retention = 1d'
         apply 2 '[topic a]' --prune

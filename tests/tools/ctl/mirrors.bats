@@ -52,27 +52,6 @@ has() { drmqctl mirrors list --json | jq -se --arg t "$1" "any(.topic == \$t and
         drmqctl topics describe "$topic" --json | jq -e 'has("mirror_source") and .mirror_source == null'
 }
 
-status_with_error() { # LISTING CODE
-        "${mock[@]}" "$1" "old=$2" 3>&- &
-        pid=$!
-        wait_until test -S relay
-        run_timeout drmqctl -b "unix:$PWD/relay" status
-        wait "$pid"
-}
-
-@test "status reports a failed listing on a released node, unless it is unknown or not permitted" {
-        cd "$BATS_TEST_TMPDIR"
-        for listing in mirrors schedules; do
-                status_with_error "$listing" 23
-                expect 1
-                [[ $output == *"degraded: the $listing cannot be listed ("* ]]
-        done
-        status_with_error mirrors 1
-        expect 0
-        status_with_error mirrors 24
-        expect 0
-}
-
 @test "only a mirror can be promoted" {
         drmq-send "$topic" x
         run -1 drmqctl mirrors promote "$topic"

@@ -2,6 +2,7 @@
 
 /* The producer against a node that misbehaves: what was acknowledged is there, once, in order. */
 
+#include "base/text/job-step.h"
 #include "client/producer-internal.h"
 
 #include "tests/unit/client/test-client-node.h"

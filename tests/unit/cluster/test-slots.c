@@ -202,8 +202,7 @@ static void start_worker(struct scene *x) {
         ASSERT_OK(roster_new(sim_process_io(x->process), nodes, ELEMENTSOF(nodes), &x->roster));
         ASSERT_OK(sharer_new(x->roster, &config, &x->sharer));
         ASSERT_OK(sharer_subscribe(x->sharer, "t", CONSUMER_FROM_BEGINNING, 0));
-        RUN_UNTIL(x, 30, sharer_has_subscription_result(x->sharer, "t"));
-        ASSERT_EQ(sharer_subscription_result(x->sharer, "t"), 1);
+        RUN_UNTIL(x, 30, sharer_subscription_result(x->sharer, "t") == 1);
 }
 
 static void begin(struct scene *x, uint64_t seed, uint32_t limit) {

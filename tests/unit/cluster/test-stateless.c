@@ -7,7 +7,8 @@
 
 #include "client/once.h"
 #include "client/id-batcher.h"
-#include "client/receiver.h"
+#include "client/leaser.h"
+#include "client/topic-cache.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "tests/lib/cluster-fixture.h"
@@ -249,28 +250,33 @@ TEST(concurrent_requests_append_once_even_if_the_leader_dies, .timeout_sec = 60)
 /* Receives one message. Return: its delivery number; 0 none came; an error. */
 static int
 receive(struct cluster_fixture *f, uint32_t lease_ms, usec_t wait_usec, struct receipt *ret) {
-        struct receiver *v;
+        struct map topics;
+        struct leaser *v;
         struct client c;
         int r;
 
         client_begin(&c, f);
-        ASSERT_OK(receiver_new(c.roster,
-                               &(struct receiver_config){ .group = "g",
-                                                          .topic = "t",
-                                                          .n_max = 1,
-                                                          .lease_ms = lease_ms,
-                                                          .wait_usec = wait_usec,
-                                                          .timeout_usec = TIMEOUT_USEC },
-                               &v));
-        while ((r = receiver_result(v)) == -EINPROGRESS) {
+        topic_cache_init(&topics);
+        ASSERT_OK(leaser_new(c.roster,
+                             &topics,
+                             &(struct receiver_config){ .group = "g",
+                                                        .topic = "t",
+                                                        .n_max = 1,
+                                                        .lease_ms = lease_ms,
+                                                        .wait_usec = wait_usec,
+                                                        .timeout_usec = TIMEOUT_USEC },
+                             /* on_change= */ NULL,
+                             NULL,
+                             &v));
+        while (!leaser_is_idle(v))
                 cluster_fixture_run(f, USEC_PER_MSEC);
-                receiver_step(v);
-        }
+        r = leaser_result(v);
         if (r > 0) {
-                *ret = *receiver_receipt(v, 0);
+                *ret = *leaser_receipt(v, 0);
                 r = (int) ret->run.delivery;
         }
-        receiver_free(v);
+        leaser_free(v);
+        topic_cache_clear(&topics);
         client_end(&c);
         return r;
 }
