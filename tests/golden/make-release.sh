@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2154 # the loaded files set the variables
+# shellcheck disable=SC2154,SC2034 # it shares variables with the loaded files
 #
 # DRMQ_RELEASE=TREE tests/golden/make-release.sh: writes the fixtures of the release that is built in TREE. See releases/README.md.
 
@@ -140,4 +140,14 @@ has_adopted() { compgen -G 'data/shard-1/*.seg' >/dev/null; }
         stop_drmqd "$node"
         touch parts
         save adopted data
+}
+
+@test "outbox" {
+        needs_level 11
+        top=$BATS_TEST_DIRNAME/../..
+        # PostgreSQL runs as another user, who cannot read the preloaded library.
+        env -u LD_PRELOAD PYTHONPATH="$release/clients/python:$top/tests/lib" \
+                "$top/build/clients/venv/bin/python" -B "$top/tests/upgrade/outbox.py" make "$level" 3>&-
+        touch parts
+        save outbox postgres.sql sqlite.sql
 }

@@ -1,5 +1,4 @@
 # shellcheck shell=bash
-# shellcheck disable=SC2154 # the loaded files set the variables
 # SPDX-License-Identifier: Apache-2.0
 #
 # Opens the fixtures of tests/golden/releases; see the README there.
@@ -10,10 +9,18 @@ releases=$upgrade_tests/../golden/releases
 
 # unpack VERSION FIXTURE DIRECTORY: also sets $level to the release's feature level and
 # $parts to the parts of the fixture's state.
-# shellcheck disable=SC2034 # for the caller
 unpack() {
         mkdir -p "$3"
         tar -C "$3" -xf "$releases/$1/$2.tar.zst"
         level=$(<"$releases/$1/level")
         mapfile -t parts <"$3/parts"
+}
+
+# versions_from LEVEL: the releases with at least that feature level.
+versions_from() {
+        local file
+
+        for file in "$releases"/${DRMQ_FIXTURES:-*}/level; do
+                (($(<"$file") < $1)) || basename "${file%/level}"
+        done
 }

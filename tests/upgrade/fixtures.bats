@@ -1,6 +1,5 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck disable=SC2154 # the loaded files set the variables
 #
 # What each release has stored opens with the current build, is complete, and has its effect.
 
@@ -18,11 +17,10 @@ teardown() { stop_all; }
 
 # for_releases LEVEL FIXTURE FUNCTION: calls the function in the directory of that fixture, for each release of at least that level.
 for_releases() {
-        local file n=0
+        local n=0
 
-        for file in "$releases"/${DRMQ_FIXTURES:-*}/level; do
-                (($(<"$file") >= $1)) || continue
-                version=$(basename "${file%/level}") node=$BATS_TEST_NUMBER-$((++n))
+        for version in $(versions_from "$1"); do
+                node=$BATS_TEST_NUMBER-$((++n))
                 dir=$(drmqd_dir "$node")
                 echo "Version $version"
                 unpack "$version" "$2" "$dir"

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# shellcheck disable=SC2154,SC2016 # the loaded files set the variables; the workers' shells expand the commands
+# shellcheck disable=SC2016,SC2120 # the workers' shells expand the commands; only the suites pass options
 # SPDX-License-Identifier: Apache-2.0
 #
 # Every kind of state that a node stores, for one version to write and another to read. The state has parts, and each part has
@@ -345,7 +345,6 @@ check_results() {
         drmqctl schedules run altered
         wait_until shows reports altered
 
-        # shellcheck disable=SC2034 # for sign()
         read -r key_id secret <key
         DRMQ_BROKERS=$TCP start_gateway_as tcp-gateway
         send_signed orders
@@ -404,13 +403,13 @@ check_batch() {
         wait_until shows finished 'then'
 }
 
-# ---- A dead and a waiting job with ids, in a queue on two shards. It needs the part "messages". ----
+# ---- A dead and a waiting job with ids, in a queue on two shards. It needs the part "split". ----
 
 # unique ID PARTITION VALUE: prints the position of the job.
 unique() { drmq-send ids --id "$1" --until-finished --offsets --partition "$2" "$3" | cut -f 2,3 | tr '\t' :; }
 
 fill_ids() {
-        drmqctl topics create ids --partitions 2
+        drmqctl topics create ids --partitions 2 --with halves
         [ "$(drmqctl topics describe ids --json | jq '[.partitions[].shard] | unique | length')" = 2 ]
         take ids -e
         unique dead 0 old
