@@ -41,9 +41,8 @@ PKG_CONFIG ?= pkg-config
 OBJCOPY ?= objcopy
 CLANG ?= clang
 FUZZ_SECONDS ?= 10
-# The commits that later builds stay compatible with, each below its version. Scripts read the list as one line.
-#           0.2.0   0.3.0    0.4.0    0.5.0    0.6.0    0.7.0    0.8.0    0.9.0
-RELEASES := f0783d1 14f2cf83 f55be4d1 d81e1626 c129406b a4424656 9354c140 5542c23f
+# The commit of the latest release, 0.10.0, whose programs must keep working. tests/runner/latest-release.sh reads this line.
+RELEASES := 6d3b66d0
 TEST_JOBS ?= $(shell nproc)
 
 our_cppflags = -D_GNU_SOURCE -DDRMQ_VERSION='"$(VERSION)"' -Ilib -I$(B)/gen -I. $(PKG_CFLAGS)
@@ -175,7 +174,7 @@ help:
 	@echo 'make check-storage        retention, purging and cleaning, against the real daemon'
 	@echo 'make check-cold           cold storage, against a directory, MinIO and SeaweedFS; COLD_STORES=file selects'
 	@echo 'make check-cluster        racks, replication, balancing and joining, against real nodes'
-	@echo 'make check-mirror         drmq-mirror between DRMQ clusters, and with each release'
+	@echo 'make check-mirror         drmq-mirror between DRMQ clusters, and with the latest release'
 	@echo 'make check-security       TLS, logins and permissions, against real nodes and clients'
 	@echo 'make check-crash          kill -9, power cuts, full disks, against the real daemon'
 	@echo 'make check-gateway        the HTTP API and the dashboard against real nodes, and the manual; uses Chromium'
@@ -188,7 +187,7 @@ help:
 	@echo 'make check-reference      the same requests to Apache Kafka and to DRMQ, compared'
 	@echo 'make check-interop        Kafka tools, clients, Streams, Connect, MirrorMaker, Flink and check-reference;'
 	@echo '                          needs Go 1.27 and Java 25; lint-interop only compiles and vets its Java and Go programs'
-	@echo 'make check-upgrade        data, tools and a cluster of each release against this build'
+	@echo 'make check-upgrade        the stored data of every release, and the programs and a cluster of the latest one, against this build'
 	@echo 'make check-systemd        the packages and units under a real systemd, in a container; needs root;'
 	@echo '                          DRMQ_INSTALL=make tests the current build instead of the packages'
 	@echo 'make check-containers     the image under runc, the compose file and the Kubernetes manifests; needs root and'

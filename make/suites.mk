@@ -12,6 +12,8 @@ test_environment = DRMQ_BUILD='$(abspath $(B))' PATH='$(abspath $(B))/bin':"$$PA
 test_environment += $(if $(SANITIZE),$(call time_factor,10))
 # time_factor N: multiplies the caller's factor.
 time_factor = DRMQ_TIME_FACTOR=$$(($(1) * $${DRMQ_TIME_FACTOR:-1}))
+latest_release = $(or $(lastword $(RELEASES)),$(error RELEASES is empty. Set it to the commit of the latest release))
+release_tree = $(abspath build/release/$(latest_release))
 # Takes the tests, their environment and options of the runner; see tests/runner/README.md.
 run_tests = $(quiet)tests/runner/run.py --jobs $(TEST_JOBS) $(extra_jobs) $(TEST_FLAGS) $(3) $(test_environment) $(2) $(or $(TESTS),$(1))
 lint check-interop: export DRMQ_FILE_TIMEOUT ?= 3600
@@ -136,10 +138,9 @@ check-model: deps-model product
 FIRST_SEED ?= 1
 N_SEEDS ?= 30
 SEEDS ?= $(if $(SANITIZE),$(shell seq -f %gof5 5),$(shell seq $(FIRST_SEED) $$(($(FIRST_SEED) + $(N_SEEDS) - 1))))
-previous_release := $(lastword $(RELEASES))
 .PHONY: check-bystanders deps-bystanders
 deps-bystanders: deps-check deps-clients
-	@tests/bystanders/install.sh $(previous_release)
+	@tests/bystanders/install.sh $(latest_release)
 check-bystanders: deps-bystanders product
 	@rm -f build/bystanders/pauses-*.tsv
 	$(call run_tests,$(SEEDS:%=tests/bystanders/bystanders.py@%),$(if $(BUILD),DRMQ_BUILD='$(abspath $(BUILD))'))
@@ -189,7 +190,7 @@ check-cluster: deps-more deps-kafka all $(planted_daemon)
 
 .PHONY: check-mirror
 check-mirror: deps-more all release
-	$(call run_tests,$(sort $(wildcard tests/mirror/*.bats)),DRMQ_RELEASES='$(abspath $(RELEASES:%=build/release/%))')
+	$(call run_tests,$(sort $(wildcard tests/mirror/*.bats)),DRMQ_RELEASES='$(release_tree)')
 
 build/oidc-provider/installed: $(addprefix tests/lib/oidc/,package.json package-lock.json .npmrc) | deps-kafka
 	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent && touch $(@F)
@@ -201,21 +202,10 @@ check-security: deps-more deps-kafka all build/kafka-node/installed
 
 .PHONY: check-upgrade release
 release: deps-more
-	$(quiet)for r in $(RELEASES); do tests/upgrade/build-release.sh $$r build/release/$$r || exit; done
-# SUITE@COMMIT runs a suite against one release: `make check-upgrade TESTS=tests/upgrade/data.bats@14f2cf83`.
-# without_COMMIT lists the suites for features that a release lacks, or for changes that it already has.
-without_5542c23f := job-ids history-shares turns no-overlap setup split
-without_9354c140 := job-ids setup split
-without_a4424656 := level-12 history-shares turns setup split
-without_c129406b := job-ids runs level-12 history-shares turns setup split libraries-outbox% libraries-workers%
-without_d81e1626 := job-ids runs level-10 level-12 history-shares turns libraries-outbox% libraries-workers%
-without_f55be4d1 := level-9 no-overlap job-libraries libraries-% setup $(without_d81e1626)
-without_14f2cf83 := level-8 moves-level-8 $(without_f55be4d1)
-without_f0783d1 := features gateway moves-gateway $(without_14f2cf83)
-upgrade_suites = $(filter-out $(patsubst %,tests/upgrade/%.bats,first-release $(without_$(1))),$(wildcard tests/upgrade/*.bats))
+	$(quiet)tests/upgrade/build-release.sh $(latest_release) '$(release_tree)'
 check-upgrade: deps-kafka all release deps-clients
-	@tests/upgrade/install-tools.sh
-	$(call run_tests,$(sort tests/upgrade/first-release.bats@f0783d1 $(foreach r,$(RELEASES),$(addsuffix @$(r),$(call upgrade_suites,$(r))))))
+	@tests/upgrade/install-tools.sh '$(release_tree)'
+	$(call run_tests,$(sort $(wildcard tests/upgrade/*.bats)),DRMQ_RELEASE='$(release_tree)')
 
 # Each suite runs in its own container; see tests/systemd/README.md.
 DRMQ_INSTALL ?= deb

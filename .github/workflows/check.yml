@@ -22,7 +22,7 @@ jobs:
       options: --init --privileged
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
-      # The lint compares the tree with the first release.
+      # The lint compares the tree with the first and the latest release.
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0

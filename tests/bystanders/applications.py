@@ -429,8 +429,8 @@ def library(app, role):
 @bystander(also_previous=True, period=2, baseline=0.7)
 def python_tasks(app):
     app.start_python("tasks.py", **library(app, "producer"))
-    slots = ["--processes", 2] if app.is_previous else ["--processes", 1, "--concurrency", 4]
-    app.start(sys.executable, "-m", "drmq", "tasks", *slots, **library(app, "consumer"), reports=False)
+    app.start(sys.executable, "-m", "drmq", "tasks", "--processes", 1, "--concurrency", 4, **library(app, "consumer"),
+              reports=False)
 
 
 @bystander(also_previous=True, period=2, baseline=0.7)

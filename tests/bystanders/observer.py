@@ -17,7 +17,7 @@ from cluster import BUILD, PATIENCE, TOP
 from waiting import TIME_FACTOR
 
 PROGRAMS = Path(__file__).resolve().parent / "programs"
-RELEASE = re.search(r"^RELEASES := .* (\w+)$", (TOP / "Makefile").read_text(), re.M)[1]
+RELEASE = subprocess.check_output(TOP / "tests/runner/latest-release.sh", cwd=TOP, text=True).strip()
 PREVIOUS = TOP / "build/release" / RELEASE
 TICK = 0.25
 # The full traffic needs about one core. Sanitized servers, or a busy machine, would fall further and further behind.

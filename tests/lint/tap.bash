@@ -57,7 +57,7 @@ files() {
 changed_files() {
         local release
 
-        release=$(sed -n 's/^RELEASES := .* //p' Makefile)
+        release=$(tests/runner/latest-release.sh) || return
         if [ -z "${DRMQ_LONG-}${DRMQ_DEEP-}" ] && git diff --quiet "$release" -- "$1" 2>/dev/null; then
                 files "${@:2}" | grep -xFf <(git diff --name-only --no-renames "$release" && git ls-files --others --exclude-standard) || true
         else
@@ -68,7 +68,7 @@ changed_files() {
 finish() {
         exec 2>&1
         wait "$errors_pid"
-        grep -E "No such file|not found|Can't open|syntax error|Traceback|^(sed|awk): " "$errors" | rule "every check could run"
+        grep -E "No such file|not found|Can't open|syntax error|Traceback|^RELEASES|^(sed|awk): " "$errors" | rule "every check could run"
         rm "$errors"
         echo "1..$n_rules"
         [ "$n_broken" -eq 0 ]

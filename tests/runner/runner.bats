@@ -85,8 +85,8 @@ suite() {
         flaky a.bats
         run -1 "$runner" a.bats
         flaky b.bats
-        run -0 "$runner" --repeat b.bats@release
-        [ "${lines[-2]}" = 'Repeated after a failure: b.bats@release: race' ]
+        run -0 "$runner" --repeat b.bats
+        [ "${lines[-2]}" = 'Repeated after a failure: b.bats: race' ]
         mock c.bats "echo 1..1; $late; echo >>runs"
         run -1 "$runner" --repeat c.bats
         [ "$(wc -l <runs)" = 2 ]

@@ -20,10 +20,6 @@ case $name in
         tests/systemd/container.sh sh -c 'bats --tap "$0" || { journalctl -o cat | grep -E "$1"; exit 1; }' \
                 "tests/systemd/$name" 'Assertion .* failed|status=[0-9]+/(SEGV|BUS)' 2>&1 | cat
         ;;
-*.bats@*)
-        # An upgrade suite, and the commit of the release that it tests. The tag not:COMMIT excludes a case.
-        DRMQ_RELEASE=$PWD/build/release/${name#*@} exec bats --tap --filter-tags "!not:${name#*@}" "${test%@*}"
-        ;;
 *.py@*)
         exec "${test%@*}" "${name#*@}"
         ;;

@@ -14,7 +14,7 @@ tiers() { mkdir -p tests && printf '%s\n' "$@" >tests/tiers; }
         tiers '# a comment' 'check a.sh' 'check tests/unit/io/test-a.c' 'ci tests/fuzz/fuzz-a.c' 'ci b.bats' 'release c.sh'
         programs=(build/sanitize-thread/tests/streams/test-a build/tests/fuzz/replay-a)
         for file in a.sh b.bats c.sh unlisted.sh "${programs[@]}"; do passes "$file"; done
-        run -0 "$runner" --up-to ci --require ci a.sh b.bats@release c.sh unlisted.sh "${programs[@]}"
+        run -0 "$runner" --up-to ci --require ci a.sh b.bats c.sh unlisted.sh "${programs[@]}"
         [[ $output != *c.sh* && ${lines[-1]} == '5 passed, 0 failed' ]]
         run -1 "$runner" --require release --summary
         [ "$output" = $'FAILED: c.sh: has not run\n5 passed, 1 failed' ]
@@ -58,12 +58,13 @@ tiers() { mkdir -p tests && printf '%s\n' "$@" >tests/tiers; }
 
 @test "clang-tidy checks the files that have changed since the last release, and all for a release" {
         install -D -t tests/lint "$top"/tests/lint/{check-tidy.sh,tap.bash}
+        install -D -t tests/runner "$top"/tests/runner/latest-release.sh
         mock bin/clang-tidy 'echo "$2" >>checked'
         echo exempt.c >tests/lint/tidy-exempt.txt
         touch .clang-tidy old.c changed.h exempt.c
         git init -q
         commit
-        echo "RELEASES := f0783d1 $(git rev-parse HEAD)" >Makefile
+        echo "RELEASES := $(git rev-parse HEAD)" >Makefile
         checked() { : >checked && LINT_CFLAGS=-O2 bash tests/lint/check-tidy.sh >&2 && sort checked | xargs; }
         unset DRMQ_LONG DRMQ_DEEP
 
@@ -76,8 +77,26 @@ tiers() { mkdir -p tests && printf '%s\n' "$@" >tests/tiers; }
         echo x >.clang-tidy
         [ "$(checked)" = 'changed.h new.c old.c' ]
         git checkout -q .clang-tidy
-        echo 'RELEASES := f0783d1 5542c23f' >Makefile
+        echo 'RELEASES := 6d3b66d0' >Makefile
         [ "$(checked)" = 'changed.h new.c old.c' ]
+        echo 'RELEASES :=' >Makefile
+        run -1 env LINT_CFLAGS=-O2 bash tests/lint/check-tidy.sh
+        [[ $output == *'RELEASES in the Makefile is empty'* ]]
+}
+
+@test "an empty list of releases stops CI and the suites that need a release" {
+        install -D "$top/.ci/run" .ci/run
+        mkdir tests
+        ln -s "$BATS_TEST_DIRNAME" tests/runner
+        for file in make/deps.sh debian/rules; do mock "$file" :; done
+        echo 'RELEASES :=' >Makefile
+        run -1 .ci/run
+        [[ $output == *'RELEASES in the Makefile is empty'* ]]
+
+        for goal in release deps-bystanders; do
+                run -2 env -u MAKEFLAGS make -n -f "$top/make/suites.mk" -o deps-clients "$goal" RELEASES=
+                [[ $output == *'RELEASES is empty'* ]]
+        done
 }
 
 @test "CI runs its tier, continues after failures, and ends with the times, the failures and the totals" {

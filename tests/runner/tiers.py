@@ -12,7 +12,7 @@ ROW = re.compile(rf"({'|'.join(TIERS)})\s+(\S+)(\s+online)?\s*(#.*)?")
 
 
 def source_of(test: str) -> str:
-    """Returns the file of the tree from which a test was built, without the release, seed or variant of this run."""
+    """Returns the file of the tree from which a test was built, without the seed or variant of this run."""
     path = re.split(r"[@ ]", test)[0].removeprefix("./")
     if found := re.fullmatch(r"build/.*/(?:replay|fuzz)-([\w-]+)", path):
         return f"tests/fuzz/fuzz-{found[1]}.c"

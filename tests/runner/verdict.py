@@ -61,7 +61,7 @@ def evaluate(test: str, status: int, stdout: str, stderr: str, crashes: str, env
 
     diagnostics = re.sub(r"^(not )?ok\b.*", "", stdout, flags=re.M) + stderr
     only_missed_deadlines = 0 < len(verdict.failures) == len(MISSED_DEADLINE.findall(stdout))
-    verdict.may_repeat = only_missed_deadlines and bool(re.search(r"\.bats(@|$)", test)) and not (
+    verdict.may_repeat = only_missed_deadlines and test.endswith(".bats") and not (
         fatal or DETERMINISTIC.search(test) or NOT_TIMING.search(diagnostics)
         or "/sanitize-" in environment.get("DRMQ_BUILD", ""))
     verdict.failures += fatal

@@ -18,10 +18,7 @@ echo "Building release $commit in $dir"
 rm -rf "$dir"
 mkdir -p "$dir"
 git archive "$commit" | tar -x -C "$dir"
-targets=(build/bin/{drmqd,drmqctl,drmq-send,drmq-recv,drmq-snapshot} build/lib/libdrmq.so)
-for tool in drmq-gateway drmq-bench drmq-mirror; do
-        [ ! -e "$dir/$tool/main.c" ] || targets+=("build/bin/$tool")
-done
+targets=(build/bin/{drmqd,drmqctl,drmq-{send,recv,snapshot,gateway,bench,mirror}} build/lib/libdrmq.so)
 # The caller's make variables describe the current build. Optimization would only take time.
 env -u MAKEFLAGS -u SANITIZE -u COVERAGE -u PROFILE -u DEVELOPER make -s -C "$dir" -j"$(nproc)" CFLAGS='-O0 -g0' CPPFLAGS= \
         "${targets[@]}" >/dev/null

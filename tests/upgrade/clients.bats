@@ -4,16 +4,15 @@
 # Programs written against the release keep working: its tools and its library talk to the current daemon, and the
 # current build still has every name that the release had.
 
-load ../lib/drmq
 load upgrade
 
 setup_file() {
         old start_drmqd_as old
         use_node old
-        old fill
+        old fill_messages
         start_drmqd_as new
         use_node new
-        old fill
+        old fill_messages
 }
 
 teardown_file() {
@@ -25,7 +24,7 @@ setup() {
         cd "$BATS_TEST_TMPDIR" || return
 }
 
-# Commands that only read, and that print something after fill().
+# Commands that only read, and that print something after fill_messages().
 queries=(status leader nodes shards 'topics list' 'topics describe wide' 'offsets wide' 'groups list'
         'groups describe workers' 'groups why workers numbers 5' 'dlq list' 'config show')
 
@@ -51,6 +50,23 @@ metrics() {
 
 @test "libdrmq keeps its structures, constants and prototypes" {
         compare_headers "$DRMQ_RELEASE/lib/drmq.h" "$BATS_TEST_DIRNAME/../../lib/drmq.h"
+}
+
+@test "the comparison of headers finds each kind of incompatible change" {
+        local header=$BATS_TEST_DIRNAME/../../lib/drmq.h change expected
+
+        while IFS='|' read -r change expected; do
+                sed "$change" "$header" >"$BATS_TEST_TMPDIR/drmq.h"
+                run -1 compare_headers "$header" "$BATS_TEST_TMPDIR/drmq.h"
+                [[ $output == *"$expected"* ]]
+        done <<'EOF'
+/^struct drmq_topic_info {/,/^};/s/^};/uint64_t added; };/|sizeof(struct drmq_topic_info) was
+s/^struct drmq_node_info {/& uint64_t added;/|offsetof(struct drmq_node_info, node_id) was
+s/uint64_t resident_bytes/int64_t resident_bytes/|the type of drmq_node_info.resident_bytes was
+s/DRMQ_GROUP_NOT_SET,/& DRMQ_GROUP_ADDED,/|DRMQ_GROUP_BY_ADMIN was 1
+s/DRMQ_SETTINGS_MAX 16/DRMQ_SETTINGS_MAX 17/|DRMQ_SETTINGS_MAX was 16
+s/drmq_version(void)/drmq_version(int added)/|the type of drmq_version was
+EOF
 }
 
 @test "JSON fields keep their names and types" {
@@ -95,26 +111,12 @@ status_of() {
                 [ -s out ]
         done
 
-        # The message with a time to live has a newer format. A release that decodes it must say so, and write the archive.
-        if old drmq-snapshot create --to backup.tar.zst 2>err; then
-                old drmq-snapshot verify backup.tar.zst
-        else
-                grep 'only a newer version can verify' err
-        fi
+        old drmq-snapshot create --to backup.tar.zst
+        old drmq-snapshot verify backup.tar.zst
         drmq-snapshot verify backup.tar.zst
         old drmqctl dlq redrive billing jobs
         [ "$(old drmq-recv jobs -g billing -n 1)" = poison ]
-        old continues
-}
-
-@test "the released drmq-snapshot backs up a current daemon that has needed no newer format" {
-        start_drmqd_as plain
-        use_node plain
-        seq 100 | old drmq-send numbers
-        old drmq-recv numbers -g workers -n 10
-        old drmq-snapshot create --to backup.tar.zst
-        old drmq-snapshot verify backup.tar.zst
-        stop_drmqd plain
+        old check_messages
 }
 
 @test "a program linked against the released libdrmq works with that library and with the current one" {
@@ -163,23 +165,6 @@ status_of() {
         [ "$(old drmq-recv single --from 5 -n 1)" = redriven ]
 }
 
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
-@test "the released daemon rejects the control of single jobs" {
-        use_node old
-        run_timeout drmqctl jobs cancel numbers 0
-        expect 1
-        says 'upgrade drmqd'
-}
-
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
-@test "the released daemon has no dead letters for ordered groups, so a rejected message stays" {
-        use_node old
-        drmq-send rejected bad
-        run_timeout drmq-recv rejected -g inorder --ordered -e --exec 'exit 100'
-        [ "$status" -ne 0 ]
-        [ "$(drmq-recv rejected --single -g inorder -e)" = bad ]
-}
-
 @test "a released worker accepts deliveries that are out of offset order" {
         use_node new
         drmqctl topics create urgent --partitions 1
@@ -196,7 +181,6 @@ status_of() {
         drmqctl topics delete urgent --yes
 }
 
-# bats test_tags=not:f0783d1,not:14f2cf83,not:f55be4d1,not:d81e1626,not:c129406b
 @test "the release's drmq-send stores a job with --until-finished once, although its response is lost" {
         use_node new
         old "$BATS_TEST_DIRNAME/../lib/lose-response.py" "$(cat "$(drmqd_dir new)/address")" payload \

@@ -1,11 +1,8 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# Like clients.bats, for the interfaces that the first release did not have: the gateway, drmq-bench, and the newer
-# commands of drmqctl.
+# Like clients.bats, for the gateway, drmq-bench, and the other commands of drmqctl.
 
-load ../gateway/gateway
-load ../lib/access
 load upgrade
 
 # serve NAME: starts a daemon and its gateway, and fills the daemon.
@@ -13,7 +10,7 @@ serve() {
         start_drmqd_as "$1" --set node.rack=r1
         use_node "$1"
         start_gateway_as "$1-gateway"
-        old fill_features "$1"
+        old for_parts fill policies access
         old drmq-send jobs poison
         old drmq-recv jobs -g billing -n 1 --exec 'exit 100' 2>/dev/null
         wait_until drmq-recv dlq.billing.jobs -e --fail-if-empty >/dev/null
@@ -27,7 +24,7 @@ setup_file() {
 }
 
 teardown_file() {
-        for name in old new mixed current users; do stop_gateway "$name-gateway"; done
+        for name in old new mixed users; do stop_gateway "$name-gateway"; done
         stop_drmqd old
         stop_drmqd new
 }
@@ -75,7 +72,7 @@ routes=(/topics /topics/sized /topics/prices /topics/cut/partitions/0 /topics/cu
         done
 }
 
-@test "the newer commands of drmqctl keep their JSON fields and columns" {
+@test "the other commands of drmqctl keep their JSON fields and columns" {
         for query in whoami {users,acl,tokens,quota}' list' connections balance {clean,scrub}' status' \
                 'topics describe '{prices,sized,acked,placed} 'groups describe '{inorder,kafka,holders}; do
                 # shellcheck disable=SC2086 # several words
@@ -87,14 +84,7 @@ routes=(/topics /topics/sized /topics/prices /topics/cut/partitions/0 /topics/cu
         done
 }
 
-# Since version 0.5.0, --help lists only the nouns.
-released_verbs() {
-        if [ "$release_level" -ge 9 ]; then
-                old drmqctl help all | sed -nE 's/^Usage: drmqctl ([a-z][a-z-]*( [a-z][a-z-]*)?) .*/\1/p'
-        else
-                old drmqctl --help | sed -nE 's/^  ([a-z][a-z-]*( [a-z][a-z-]*)?)( [[A-Z].*|  .*)?$/\1/p'
-        fi
-}
+released_verbs() { old drmqctl help all | sed -nE 's/^Usage: drmqctl ([a-z][a-z-]*( [a-z][a-z-]*)?) .*/\1/p'; }
 
 # Prints the options of each verb that the released drmqctl lists.
 verb_options() {
@@ -143,21 +133,6 @@ verb_options() {
         problem 403
 }
 
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
-@test "the current gateway rejects SQS requests for the released daemon, and says why" {
-        local queue='"QueueUrl":"http://localhost/000000000000/jobs"' request
-
-        use_node old
-        start_gateway_as current-gateway
-        for request in 'CreateQueue "QueueName":"fresh"' 'ListQueues ' 'GetQueueUrl "QueueName":"jobs"' "DeleteQueue $queue" \
-                "PurgeQueue $queue" "SendMessage $queue,\"MessageBody\":\"x\"" "ReceiveMessage $queue"; do
-                http POST / -H "X-Amz-Target: AmazonSQS.${request%% *}" -d "{${request#* }}"
-                replies 400 '(.__type | endswith("#UnsupportedOperation")) and (.message | test("feature level 8"))'
-        done
-        [ "$(all_of jobs | tail -n 1)" = poison ]
-        [[ $(drmqctl topics list) != *fresh* ]]
-}
-
 @test "the current gateway and drmqctl apply change all parts of a user of the released daemon" {
         use_node old
         start_gateway_as users-gateway
@@ -169,32 +144,8 @@ verb_options() {
         http GET /users -u 'carl:a new secret'
         replies 200 '.users[0] | .role == "monitor" and .connections == 50'
 
-        [ "$release_level" -ge 8 ] || return 0 # apply needs that level
         printf '[user carl]\nrole = admin\nconnections = 60\n' >carl.conf
         drmqctl apply carl.conf
         drmqctl users list carl --json | jq -e '.role == "admin"'
         drmqctl quota list carl --json | jq -e '.connections == 60'
-}
-
-@test "a group that reads its dead letters is a watcher, unless its last reader has said that it is a worker" {
-        local letters=dlq.own.own
-
-        # reads GATEWAY: the released gateway does not pass the header on.
-        reads() {
-                url=$(<"$BATS_FILE_TMPDIR/$1-gateway/url") http POST "/consumer-groups/own/topics/$letters/receive" -H 'Drmq-Reader: worker'
-                replies 200
-        }
-        comes_back() { drmqctl topics delete "$letters" --yes && drmqctl topics describe "$letters"; }
-
-        use_node new
-        drmqctl topics create own
-        drmqctl topics create "$letters" --with own
-        reads mixed
-        comes_back
-        reads new
-        reads mixed
-        comes_back
-        reads new
-        drmqctl topics delete "$letters" --yes
-        [[ $(drmqctl topics list) != *"$letters"* ]]
 }

@@ -23,7 +23,6 @@ from waiting import until
 PYTHON = [sys.executable, "-m", "drmq", "shop", "--outbox"]
 RELEASED = [["env", f"PYTHONPATH={os.environ['DRMQ_RELEASE']}/clients/python", *PYTHON],
             ["node", "node_modules/drmq/dist/command.js", "shop.mjs", "--outbox"]]
-HAS_FORMAT_1 = not os.path.exists(f"{os.environ['DRMQ_RELEASE']}/tests/golden/outbox/v2.sql")
 
 def test_both(drmq_node):
     with Postgres("fsync=off") as postgres, contextlib.ExitStack() as stack:
@@ -31,10 +30,10 @@ def test_both(drmq_node):
             stack.callback((process := stack.enter_context(subprocess.Popen([*command, "forward"]))).kill)
             return process
 
-        def send(first, left=0):  # each id twice
+        def send(first):  # each id twice
             postgres.psql(f"""INSERT INTO drmq_outbox (queue, data, options) SELECT 'q', n, json_build_object('dedup_id', n)
                 FROM generate_series(1, 2), generate_series({first}, {first + 1999}) n""")
-            until(lambda: postgres.psql("SELECT count(*) FROM drmq_outbox") == f"{left}\n", 120)
+            until(lambda: postgres.psql("SELECT count(*) FROM drmq_outbox") == "0\n", 120)
 
         os.environ.update(postgres.environment, PYTHONDONTWRITEBYTECODE="1")
         subprocess.run([*RELEASED[0], "create"], check=True)
@@ -45,12 +44,12 @@ def test_both(drmq_node):
         current.wait()
         postgres.psql("""INSERT INTO drmq_outbox (version, queue, data, options)
             VALUES (2, 'q', '0', '{"dedup_id":"a","replace":true}')""")
-        send(2001, left=int(HAS_FORMAT_1))  # such forwarders leave that row alone
+        send(2001)
         start(PYTHON)
         until(lambda: postgres.psql("SELECT holder FROM drmq_outbox_leases WHERE name = 'leader'").strip(), 120)
         send(4001)
         subprocess.run([*RELEASED[1], "create"], check=True)
-        assert ("restored" in subprocess.run([*PYTHON, "list"], capture_output=True, text=True).stderr) == HAS_FORMAT_1
+        assert "restored" not in subprocess.run([*PYTHON, "list"], capture_output=True, text=True).stderr
     assert sorted(map(int, subprocess.check_output(["drmq-recv", "q", "-e"]).split())) == list(range(6001))
 END
         run_pytest test_both.py

@@ -7,42 +7,29 @@
 load ../clients/clients
 use_real_jq
 
-released_tools=$root/build/release/5542c23f/build # see install-tools.sh
+released_tools=$DRMQ_RELEASE/build # see install-tools.sh
 
 # The exceptions. Each is a sed script for one of the release's files, and must change it.
 make_exceptions() {
-        # RELEASES LIBRARIES FILE SCRIPT REASON
-        except '*' '*' tests/clients/node.bats '/^@test "eslint/a skip' \
+        # LIBRARIES FILE SCRIPT REASON
+        except '*' tests/clients/node.bats '/^@test "eslint/a skip' \
                 'It checks the current sources, as tests/clients/node.bats does.'
-        except '@(c129406b|a4424656|9354c140)' current clients/python/tests/test_processes.py \
-                '/unserved.status/s/== \(.*\)/in (\1, (None, "ready"))/' \
-                'It expects that the state of a job is unknown before a worker has joined. With a declared group, it is known.'
-        except '@(c129406b|a4424656)' current clients/node/test/tasks.test.mts 's/JSON.parse(request)/JSON.parse(request || "{}")/' \
-                "Its proxy expects a body in every request. A worker now also reads its group's settings."
-        except a4424656 current tests/clients/outbox/test_outbox.py '/^    assert schema() == golden$/d' \
-                'A new table has the current schema. The other cases use the released one.'
-        except a4424656 current tests/clients/outbox/test_outbox.py "s/'future', 2/'future', 3/; s/newer format 2/newer format 3/" \
-                'Its example of an unknown format is now that of a row that replaces a job.'
-        except a4424656 current tests/clients/outbox/echo.mts '/\.batch(.*take no connection/d' \
-                'It expects that a batch rejects a connection. A batch can now be a row of the outbox.'
-        except '@(a4424656|9354c140)' current tests/clients/outbox/test_outbox.py '/raises(TypeError, match="With SQLAlchemy")/,+1d' \
-                "It expects that SQLAlchemy's session is rejected as a connection. The outbox now accepts it."
-        except 5542c23f current tests/clients/outbox/echo.py 's/outbox=""/&, ids_per_task=False/' \
-                'A case expects an empty log. An app whose tasks share their ids is now warned, unless it confirms that.'
-        except a4424656 released tests/clients/workers/test_workers.py '/ShdPnd/a\    __import__("waiting").let_time_pass(1, "the first signal is handled")' \
-                'The released Python worker loses a second signal that interrupts the handler of the first.'
-        except c129406b current clients/python/tests/test_tasks.py 's/^def test\(_the_log_says_when_the_breaker\)/def skip\1/' \
-                'It expects that the failures of one task pause all others, which was a fault.'
-        except c129406b current clients/node/test/tasks.test.mts 's/DrmqError: This worker has no task/This worker has no task/' \
-                'The message about an unknown task was reworded.'
+
+        # These cases imitate a program older than the release, which need not work.
+        leave_out '*' tests/clients/outbox/test_outbox.py a_replacing_row_is_recognized_before_the_feature_level_rises
+        leave_out current tests/clients/outbox/test_outbox.py the_golden_replacing_rows_are_held_until_the_cluster_is_upgraded
+        leave_out current tests/clients/outbox/test_django.py the_ids_of_earlier_versions_resolve_and_older_clusters_work
+        leave_out current tests/clients/workers/test_history.py an_older_gateway_behind_the_same_address_still_gets_the_acknowledgement
 }
 
+leave_out() { except "$1" "$2" "s/^def test_$3(/def left_out_$3(/" "The case $3 imitates an older program."; } # LIBRARIES FILE CASE
+
 except() {
-        # shellcheck disable=SC2053 # they are patterns
-        [[ ${DRMQ_RELEASE##*/} == $1 && $libraries == $2 ]] || return 0
-        echo "Exception for $3: $5"
-        sed -i.before "$4" "$tree/$3"
-        ! cmp -s "$tree/$3" "$tree/$3.before" && rm "$tree/$3.before"
+        # shellcheck disable=SC2053 # it is a pattern
+        [[ $libraries == $1 ]] || return 0
+        echo "Exception for $2: $4"
+        sed -i.before "$3" "$tree/$2"
+        ! cmp -s "$tree/$2" "$tree/$2.before" && rm "$tree/$2.before"
 }
 
 # Makes $tree, which looks like the release's checkout after `make clients`, but has the chosen libraries.

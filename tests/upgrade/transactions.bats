@@ -1,10 +1,8 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# Released readers never see open or aborted messages, and a released daemon rejects transactions.
+# Released readers never see open or aborted messages.
 
-load ../lib/drmq
-load ../lib/transactions
 load upgrade
 
 setup() {
@@ -23,9 +21,8 @@ read_with_release() {
 }
 
 @test "released consumers and group members see only committed messages" {
-        local kinds=(--single --take=1) kind
+        local kinds=(--single --take=1 --ordered) kind
 
-        ! old drmq-recv --help | grep -q -- --ordered || kinds+=(--ordered)
         start_drmqd_as "n$BATS_TEST_NUMBER"
         use_node "n$BATS_TEST_NUMBER"
         drmq-send t before
@@ -48,19 +45,4 @@ read_with_release() {
                 [ "$(read_with_release -g "g${kind//=/}" "$kind" -n 3)" = 'behind one two' ]
                 prints_nothing read_with_release -g "g${kind//=/}" "$kind" --idle 300ms
         done
-}
-
-# bats test_tags=not:f55be4d1,not:d81e1626,not:c129406b,not:a4424656,not:9354c140,not:5542c23f
-@test "the released daemon rejects transactions, and stores nothing" {
-        old start_drmqd_as "n$BATS_TEST_NUMBER"
-        use_node "n$BATS_TEST_NUMBER"
-        drmq-send t --atomic small
-        seq -f '%01000g' 17000 >large
-        run_timeout drmq-send t --atomic <large
-        expect 1
-        says 'size limit.*does not support transactions'
-        run_timeout drmq-recv t -g g --ordered -e --exec cat --to out
-        expect 1
-        says 'does not support transactions'
-        shows t small
 }
