@@ -16,6 +16,7 @@
 #include "base/fs.h"
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/text/text.h"
 #include "cli/interrupt.h"
 #include "input/input.h"
 #include "input/json.h"
@@ -157,17 +158,11 @@ static int bad_record(const struct source *src, struct sender *s, uint64_t numbe
 
 /* Warns once of each artifact of a Windows editor in a line. The bytes are sent all the same. */
 static void warn_of_encoding(struct sender *s, uint64_t line, const char *p, size_t n) {
-        const char *mark = NULL;
-
-        if (line == 1 && n >= 3 && memcmp(p, "\xef\xbb\xbf", 3) == 0)
-                mark = "a byte order mark, which is kept in the message. To remove it, use: tail -c +4";
-        else if (line == 1 && n >= 2 &&
-                 (memcmp(p, "\xff\xfe", 2) == 0 || memcmp(p, "\xfe\xff", 2) == 0))
-                mark = "a UTF-16 byte order mark. The bytes are sent unchanged. To send UTF-8, use: "
-                       "iconv -f UTF-16 -t UTF-8";
-        if (mark) {
+        if (line == 1 && utf8_mark_length(p, n) > 0) {
                 progress_clear(&s->progress);
-                log_warning("The input starts with %s", mark);
+                log_warning(
+                        "The input starts with a byte order mark, which is kept in the message. "
+                        "To remove it, use: tail -c +4");
         }
         if (n > 0 && p[n - 1] == '\r' && !s->has_warned_of_cr) {
                 s->has_warned_of_cr = true;

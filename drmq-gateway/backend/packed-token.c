@@ -6,12 +6,12 @@
 
 #include "auth/oidc.h"
 #include "base/text/base64.h"
+#include "base/text/hex.h"
 
 #define PART_BYTES OIDC_TOKEN_BYTES_MAX
 #define UUID_BYTES 16u
 
 static const char uuid_form[] = "\"xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx\",";
-static const char digits[] = "0123456789abcdef";
 
 /* A change of the claims from one form to another. Returns the new size, or 0 for a failure. */
 typedef size_t (*converter)(const uint8_t *from, size_t n, uint8_t to[static PART_BYTES]);
@@ -36,19 +36,12 @@ static void base64url_write(char *dest, const uint8_t *bytes, size_t n) {
 }
 
 static bool read_uuid(const uint8_t *text, size_t n, uint8_t ret[static UUID_BYTES]) {
-        size_t n_digits = 0;
-
-        memset(ret, 0, UUID_BYTES);
-        for (size_t i = 0; uuid_form[i]; i++) {
-                const char *digit = i < n && text[i] ? strchr(digits, text[i]) : NULL;
-
-                if (i >= n || (uuid_form[i] == 'x' ? !digit : text[i] != (uint8_t) uuid_form[i]))
+        if (n < strlen(uuid_form))
+                return false;
+        for (size_t i = 0; uuid_form[i]; i += uuid_form[i] == 'x' ? 2 : 1)
+                if (uuid_form[i] == 'x' ? !hex_read((const char *) text + i, ret++, 1)
+                                        : text[i] != (uint8_t) uuid_form[i])
                         return false;
-                if (digit) {
-                        ret[n_digits / 2] |= (uint8_t) ((digit - digits) << (n_digits % 2 ? 0 : 4));
-                        n_digits++;
-                }
-        }
         return true;
 }
 
@@ -82,15 +75,13 @@ static size_t expand(const uint8_t *from, size_t n, uint8_t to[static PART_BYTES
                         to[k++] = text[i];
                         continue;
                 }
-                for (size_t f = 0, d = 0; uuid_form[f]; f++) {
-                        if (uuid_form[f] != 'x') {
-                                to[k++] = (uint8_t) uuid_form[f];
-                                continue;
-                        }
-                        to[k++] = (uint8_t) digits[text[i + 1 + d / 2] >> (d % 2 ? 0 : 4) & 15];
-                        d++;
-                }
-                i += UUID_BYTES;
+                /* The form ends in a comma, which replaces the last NUL of hex_write(). */
+                for (size_t f = 0; uuid_form[f]; f += uuid_form[f] == 'x' ? 2 : 1)
+                        if (uuid_form[f] == 'x')
+                                hex_write((char *) to + k + f, text + ++i, 1);
+                        else
+                                to[k + f] = (uint8_t) uuid_form[f];
+                k += strlen(uuid_form);
         }
         return k;
 }

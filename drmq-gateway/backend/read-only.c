@@ -5,9 +5,10 @@
 #include <errno.h>
 #include <openssl/crypto.h>
 #include <pthread.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
+
+#include "base/text/hex.h"
 
 /* A further session replaces the oldest one. */
 #define SESSIONS_MAX 128u
@@ -34,8 +35,7 @@ int read_only_begin(const struct credential *login, struct credential *ret_cooki
         if (getrandom(random, sizeof(random), 0) != (ssize_t) sizeof(random))
                 return -EIO;
         *ret_cookie = (struct credential){ .kind = CREDENTIAL_TOKEN, .secret = PREFIX };
-        for (size_t i = 0; i < sizeof(random); i++)
-                (void) snprintf(ret_cookie->secret + strlen(PREFIX) + 2 * i, 3, "%02x", random[i]);
+        hex_write(ret_cookie->secret + strlen(PREFIX), random, sizeof(random));
 
         pthread_mutex_lock(&lock);
         for (struct session *s = sessions; s < sessions + SESSIONS_MAX; s++)

@@ -11,6 +11,7 @@
 #include <time.h>
 
 #include "base/alloc.h"
+#include "base/text/hex.h"
 #include "drmq.h"
 
 #define TIMEOUT_USEC (2 * USEC_PER_SEC)
@@ -162,9 +163,7 @@ static int read_nodes(struct live_probe *p, struct live_report *report) {
         r = drmq_nodes(p->client, &info);
         if (r < 0)
                 return r;
-        for (size_t i = 0; i < 16; i++)
-                (void) snprintf(id + 2 * i, 3, "%02x", info->cluster_id[i]);
-        set_string(report->view, "cluster_id", id);
+        set_string(report->view, "cluster_id", hex_write(id, info->cluster_id, 16));
         set_number(report->view, "id", info->node_id);
         for (const struct drmq_cluster_node *n = info->nodes; n < info->nodes + info->n_nodes;
              n++) {

@@ -16,6 +16,7 @@
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
+#include "base/text/hex.h"
 #include "base/text/parse.h"
 #include "dlq/letters.h"
 
@@ -139,15 +140,6 @@ bool sqs_token_is_valid(const char *text) {
 
 /* ---- Checksums and ids ---- */
 
-static char *hex(char *dest, const uint8_t *p, size_t n) {
-        for (size_t i = 0; i < n; i++) {
-                *dest++ = "0123456789abcdef"[p[i] >> 4];
-                *dest++ = "0123456789abcdef"[p[i] & 15];
-        }
-        *dest = '\0';
-        return dest;
-}
-
 void sqs_hash(const void *p, size_t n, char dest[static 65]) {
         uint8_t digest[SHA256_DIGEST_LENGTH];
         SHA256_CTX context;
@@ -155,13 +147,13 @@ void sqs_hash(const void *p, size_t n, char dest[static 65]) {
         SHA256_Init(&context);
         SHA256_Update(&context, p, n);
         SHA256_Final(digest, &context);
-        hex(dest, digest, sizeof(digest));
+        hex_write(dest, digest, sizeof(digest));
 }
 
 static void md5_of(struct sqs_bytes b, char dest[static SQS_MD5_SIZE]) {
         uint8_t digest[MD5_DIGEST_LENGTH];
 
-        hex(dest, MD5((const uint8_t *) (b.data ?: ""), b.size, digest), sizeof(digest));
+        hex_write(dest, MD5((const uint8_t *) (b.data ?: ""), b.size, digest), sizeof(digest));
 }
 
 static void md5_add(MD5_CTX *context, struct sqs_bytes b) {
@@ -190,7 +182,7 @@ static void md5_of_attributes(struct attribute *list, size_t n, char dest[static
                 md5_add(&context, a->value);
         }
         MD5_Final(digest, &context);
-        hex(dest, digest, sizeof(digest));
+        hex_write(dest, digest, sizeof(digest));
 }
 
 static void format_uuid(const uint8_t bytes[static 16], char dest[static SQS_ID_SIZE]) {
@@ -202,7 +194,7 @@ static void format_uuid(const uint8_t bytes[static 16], char dest[static SQS_ID_
         for (size_t i = 0; i < sizeof(b); i++) {
                 if (i == 4 || i == 6 || i == 8 || i == 10)
                         *dest++ = '-';
-                dest = hex(dest, b + i, 1);
+                dest = hex_write(dest, b + i, 1) + 2;
         }
 }
 

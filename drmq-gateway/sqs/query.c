@@ -2,11 +2,11 @@
 
 #include "drmq-gateway/sqs/query.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 
 #include "base/alloc.h"
 #include "base/map.h"
+#include "base/text/hex.h"
 
 /* The largest valid request has about 400 fields, and names of 7 parts and 90 bytes. */
 #define FIELDS_MAX 1000u
@@ -138,8 +138,8 @@ static size_t decode(struct sqs_form *f, const char *p, const char *end, char *d
         for (; p < end && !f->error.code; p++)
                 if (*p != '%')
                         dest[n++] = (char) (*p == '+' ? ' ' : *p);
-                else if (end - p > 2 && isxdigit((uint8_t) p[1]) && isxdigit((uint8_t) p[2])) {
-                        dest[n++] = (char) strtoul((const char[]){ p[1], p[2], '\0' }, NULL, 16);
+                else if (end - p > 2 && hex_number(p + 1, 2) >= 0) {
+                        dest[n++] = (char) hex_number(p + 1, 2);
                         p += 2;
                 } else
                         (void) sqs_error_set(&f->error, MALFORMED, "In a form, write %% as %%25.");

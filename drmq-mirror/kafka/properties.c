@@ -4,10 +4,11 @@
 #include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "auth/scram.h"
 #include "base/alloc.h"
+#include "base/text/hex.h"
+#include "base/text/text.h"
 
 #define BLANKS " \t\f"
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
@@ -97,26 +98,19 @@ static bool unescape(char *s) {
         char *to = s;
 
         for (; *s; s++) {
-                unsigned long c;
-
                 if (*s != '\\' || !s[1])
                         *to++ = *s;
                 else if (*++s != 'u')
                         *to++ = (char) (strchr(letters, *s)
                                                 ? "\t\n\r\f"[strchr(letters, *s) - letters]
                                                 : *s);
-                else if (strspn(s + 1, "0123456789abcdefABCDEF") < 4)
-                        return false;
                 else {
-                        c = strtoul((char[]){ s[1], s[2], s[3], s[4], 0 }, NULL, 16);
-                        s += 4;
-                        if (c == 0 || (c >= 0xd800 && c < 0xe000))
+                        const int c = hex_number(s + 1, 4);
+
+                        if (c <= 0 || (c >= 0xd800 && c < 0xe000))
                                 return false;
-                        if (c >= 0x800)
-                                *to++ = (char) (0xe0 | c >> 12);
-                        if (c >= 0x80)
-                                *to++ = (char) ((c >= 0x800 ? 0x80 : 0xc0) | (c >> 6 & 0x3f));
-                        *to++ = (char) (c >= 0x80 ? 0x80 | (c & 0x3f) : c);
+                        s += 4;
+                        to += utf8_write(to, (uint32_t) c);
                 }
         }
         *to = '\0';
@@ -354,8 +348,7 @@ int kafka_properties_parse(struct kafka_properties *p, const char *text, size_t 
         copy = mem_strndup(text, n);
         if (!copy)
                 return -ENOMEM;
-        for (char *rest = copy + (strncmp(copy, "\xef\xbb\xbf", 3) == 0 ? 3 : 0);
-             r >= 0 && *rest;) {
+        for (char *rest = copy + utf8_mark_length(copy, n); r >= 0 && *rest;) {
                 char *line = take_line(&x, &rest);
 
                 if (*line && !strchr("#!;", *line))

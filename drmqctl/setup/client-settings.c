@@ -86,16 +86,14 @@ static const char *escape_unicode(const char *text) {
         char *result = (char *) setup_keep(mem_alloc0(size));
 
         for (size_t at = 0; *text;) {
-                const size_t n = *text & 0x80 ? utf8_sequence_length(text, strlen(text)) : 0;
-                unsigned code;
+                uint32_t code;
+                const size_t n = utf8_read(text, strlen(text), &code);
 
-                if (n == 0) {
+                if (n <= 1) {
                         result[at++] = *text++;
                         continue;
                 }
-                code = (uint8_t) *text++ & (0x7fu >> n);
-                for (size_t i = 1; i < n; i++)
-                        code = code << 6 | ((uint8_t) *text++ & 0x3fu);
+                text += n;
                 if (code > 0xffff) {
                         at += (size_t) snprintf(result + at,
                                                 size - at,

@@ -16,6 +16,7 @@
 #include "api/queues.h"
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/text/hex.h"
 #include "base/text/parse.h"
 #include "base/text/text.h"
 #include "cli/connect.h"
@@ -249,8 +250,6 @@ int shell_set_single(struct shell *s, bool is_single) {
 
 /* As they are, but for what would change the terminal. */
 static void print_visibly(struct writer *w, const char *p, size_t n) {
-        static const char digits[] = "0123456789abcdef";
-
         for (size_t i = 0; i < n; i++) {
                 const size_t k = text_span(p + i, n - i);
                 unsigned char c;
@@ -261,9 +260,10 @@ static void print_visibly(struct writer *w, const char *p, size_t n) {
                         break;
                 c = (unsigned char) p[i];
                 if (c != '\n' && c != '\t') {
-                        const char text[] = { '\\', 'x', digits[c >> 4], digits[c & 15] };
+                        char text[3];
 
-                        writer_put(w, text, sizeof(text));
+                        writer_put_string(w, "\\x");
+                        writer_put_string(w, hex_write(text, &c, 1));
                 } else
                         writer_put_byte(w, p[i]);
         }

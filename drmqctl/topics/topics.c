@@ -467,7 +467,7 @@ static ssize_t read_names(char **names, struct topic_list *list) {
 
 static int create_from_stdin(const struct view *v, struct tally *t) {
         struct progress_state s = { 0 };
-        struct topic_list list = { .file = stdin };
+        _cleanup_(topic_list_done) struct topic_list list = { .file = stdin };
         char *names[CREATE_MAX];
         struct progress p;
         ssize_t n;

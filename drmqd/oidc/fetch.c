@@ -97,7 +97,6 @@ static int keep_keys(struct issuer_fetch *f, const json_t *all) {
 
 /* Editors and PowerShell may begin a file with a byte order mark. */
 static int read_keys(struct issuer_fetch *f) {
-        static const char mark[] = "\xef\xbb\xbf";
         const char *path = f->settings.keys_file;
         _cleanup_(mem_freep) char *text = NULL;
         json_auto_t *set = NULL;
@@ -105,7 +104,7 @@ static int read_keys(struct issuer_fetch *f) {
 
         if (r < 0)
                 return fail(f, "cannot read %s: %s", path, strerrordesc_np(-r));
-        set = json_loads(text + (strncmp(text, mark, strlen(mark)) == 0 ? strlen(mark) : 0),
+        set = json_loads(text + utf8_mark_length(text, strlen(text)),
                          0,
                          /* error= */ NULL);
         return json_is_array(json_object_get(set, "keys"))

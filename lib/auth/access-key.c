@@ -11,6 +11,8 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/text/hex.h"
+
 #define ID_PREFIX "DRMQ"
 #define DIGITS "0123456789"
 #define DATE_AT (KEY_ID_LENGTH + 1u)
@@ -50,14 +52,7 @@ void key_hash_secret(const char *secret, uint8_t ret[static AUTH_PROOF_BYTES]) {
 
 char *key_format_hex(char dest[static KEY_HEX_LENGTH + 1],
                      const uint8_t bytes[static AUTH_PROOF_BYTES]) {
-        static const char digits[] = DIGITS "abcdef";
-
-        for (size_t i = 0; i < AUTH_PROOF_BYTES; i++) {
-                dest[2 * i] = digits[bytes[i] >> 4];
-                dest[2 * i + 1] = digits[bytes[i] & 15];
-        }
-        dest[KEY_HEX_LENGTH] = '\0';
-        return dest;
+        return hex_write(dest, bytes, AUTH_PROOF_BYTES);
 }
 
 char *key_format_id(char dest[static KEY_ID_LENGTH + 1], uint64_t id) {

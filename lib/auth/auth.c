@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The one place that knows libcrypto. */
 #include "auth/auth.h"
 
 #include <limits.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
+
+#include "base/text/text.h"
 
 int auth_hmac_sha256(const void *key,
                      size_t n_key,
@@ -51,13 +52,11 @@ static bool is_whitespace(char c) {
 
 size_t auth_secret_trim(const void *p, size_t n, size_t *ret_offset) {
         const char *s = p;
-        size_t first = 0, end = n;
+        size_t first = utf8_mark_length(p, n), end = n;
 
         assert(p || n == 0);
         assert(ret_offset);
 
-        if (n >= 3 && memcmp(s, "\xef\xbb\xbf", 3) == 0)
-                first = 3;
         while (first < end && is_whitespace(s[first]))
                 first++;
         while (end > first && is_whitespace(s[end - 1]))

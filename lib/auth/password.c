@@ -7,8 +7,8 @@
 
 #include "auth/auth.h"
 #include "base/fs.h"
+#include "base/text/text.h"
 
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
 #define BLANKS " \t\r\v\f"
 
 static int read_line(FILE *f, char *line, size_t n_max) {
@@ -30,7 +30,7 @@ static int read_line(FILE *f, char *line, size_t n_max) {
                 if (n == n_max)
                         return n_max == PASSWORD_BYTES_MAX ? -EMSGSIZE : -E2BIG;
                 line[n++] = (char) c;
-                if (n == 3 && memcmp(line, BYTE_ORDER_MARK, 3) == 0)
+                if (utf8_mark_length(line, n) == n)
                         n = 0;
         }
         n -= n > 0 && line[n - 1] == '\r';

@@ -4,6 +4,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/text/hex.h"
+
 #define PREFIX "drmq_"
 #define DIGITS "0123456789abcdef"
 
@@ -11,24 +13,19 @@ void token_format(char dest[static TOKEN_TEXT_BYTES],
                   uint64_t id,
                   const uint8_t random[static TOKEN_RANDOM_BYTES]) {
         dest += snprintf(dest, TOKEN_TEXT_BYTES, PREFIX "%016" PRIx64 "_", id);
-        for (size_t i = 0; i < TOKEN_RANDOM_BYTES; i++)
-                dest += snprintf(dest, 3, "%02x", random[i]);
+        hex_write(dest, random, TOKEN_RANDOM_BYTES);
 }
 
 uint64_t token_id(const void *text, size_t n) {
-        static const char digits[] = DIGITS;
         const char *p = text;
+        uint8_t bytes[8];
         uint64_t id = 0;
 
-        if (n != TOKEN_TEXT_BYTES - 1 || strncmp(p, PREFIX, strlen(PREFIX)) != 0)
+        if (n != TOKEN_TEXT_BYTES - 1 || strncmp(p, PREFIX, strlen(PREFIX)) != 0 ||
+            !hex_read(p + strlen(PREFIX), bytes, sizeof(bytes)))
                 return 0;
-        for (size_t i = 0; i < 16; i++) {
-                const char *digit = strchr(digits, p[strlen(PREFIX) + i]);
-
-                if (!digit || !*digit)
-                        return 0;
-                id = id << 4 | (uint64_t) (digit - digits);
-        }
+        for (size_t i = 0; i < sizeof(bytes); i++)
+                id = id << 8 | bytes[i];
         return id;
 }
 

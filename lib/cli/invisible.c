@@ -11,8 +11,7 @@
 void log_invisible_characters(const char *path, const char *text, size_t n) {
         const char *end = text + n;
 
-        if (n >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0) /* a byte order mark */
-                text += 3;
+        text += utf8_mark_length(text, n);
         for (unsigned line = 1, n_warnings = 0; text < end && n_warnings < WARNINGS_MAX; line++) {
                 const char *newline = memchr(text, '\n', (size_t) (end - text));
                 const char *next = newline ? newline + 1 : end;

@@ -3,68 +3,72 @@
 #include "cli/topic-list.h"
 
 #include "base/text/parse.h"
+#include "base/text/text.h"
 
-#define UTF8_BOM "\xef\xbb\xbf"
-#define UNICODE_BOM 0xfeff
 /* Stands for input that is not text. No name may contain it. */
 #define INVALID '?'
 
-static int read_utf16(struct topic_list *l) {
-        int a, b;
-
-        a = getc(l->file);
-        if (a == EOF)
-                return EOF;
-        b = getc(l->file);
-        if (b == EOF)
-                return INVALID;
-        return l->encoding == TOPIC_LIST_UTF16_LE ? b << 8 | a : a << 8 | b;
+/* I2 */
+static int read_error(const struct topic_list *l) {
+        return !ferror(l->file) ? 0 : errno > 0 && errno != EBADMSG ? -errno : -EIO;
 }
 
-/* Returns the next byte or UTF-16 code unit, or EOF at the end and after an error. */
-static int read_unit(struct topic_list *l) {
-        int c;
+/* Consumes the byte order mark of UTF-16, if the input starts with one. */
+static int read_mark(struct topic_list *l) {
+        const int c = getc(l->file);
+        iconv_t converter;
 
-        if (l->encoding == TOPIC_LIST_UTF8)
-                return getc(l->file);
-        if (l->encoding != TOPIC_LIST_UNKNOWN) {
-                do
-                        c = read_utf16(l);
-                while (c == UNICODE_BOM);
-                return c > 0x7f ? INVALID : c;
+        if ((c != 0xff && c != 0xfe) || getc(l->file) != (c ^ 1)) {
+                (void) ungetc(c, l->file);
+                return read_error(l);
         }
+        /* Names need no surrogates. glibc has UCS-2 built in, but loads UTF-16 from a module that small images omit. */
+        converter = iconv_open("UTF-8", c == 0xff ? "UCS-2LE" : "UCS-2BE");
+        if ((intptr_t) converter == -1)
+                return -errno;
+        l->from_utf16 = converter;
+        return 0;
+}
 
-        l->encoding = TOPIC_LIST_UTF8;
-        c = getc(l->file);
-        if (c != 0xff && c != 0xfe)
-                return c;
-        if (getc(l->file) != (c ^ 1))
-                return INVALID;
-        l->encoding = c == 0xff ? TOPIC_LIST_UTF16_LE : TOPIC_LIST_UTF16_BE;
-        return read_unit(l);
+/* Reads a byte, or converts a unit of UTF-16. Return: the number of bytes; 0 at the end; the error of read(2). */
+static int read_unit(struct topic_list *l, char dest[static UTF8_BYTES_MAX]) {
+        char unit[2], *in = unit, *out = dest;
+        size_t n_in = fread(l->from_utf16 ? unit : dest, 1, l->from_utf16 ? 2 : 1, l->file);
+        size_t n_out = UTF8_BYTES_MAX;
+
+        if (ferror(l->file) || n_in == 0 || !l->from_utf16)
+                return read_error(l) ?: (int) n_in;
+        if (iconv(l->from_utf16, &in, &n_in, &out, &n_out) == (size_t) -1)
+                *out++ = INVALID;
+        return (int) (out - dest);
 }
 
 /* Return: 1; 0 at the end of the input; -EBADMSG if the line is too long; the error of read(2). */
 static int read_line(struct topic_list *l) {
         size_t n = 0;
-        int c;
+        int r = l->line_number++ == 0 ? read_mark(l) : 0;
 
-        l->line_number++;
+        if (r < 0)
+                return r;
         for (;;) {
-                bool was_after_cr = l->is_after_cr;
+                const bool was_after_cr = l->is_after_cr;
+                char c[UTF8_BYTES_MAX] = {};
 
                 l->line[n] = '\0';
-                c = read_unit(l);
-                if (ferror(l->file)) /* I2 */
-                        return errno > 0 && errno != EBADMSG ? -errno : -EIO;
-                l->is_after_cr = c == '\r';
-                if (c == '\n' && was_after_cr)
+                r = read_unit(l, c);
+                if (r <= 0)
+                        return r ?: n > 0;
+                l->is_after_cr = c[0] == '\r';
+                if (c[0] == '\n' && was_after_cr)
                         continue;
-                if (c == EOF || c == '\n' || c == '\r')
-                        return c != EOF || n > 0;
-                if (n == TOPIC_LIST_LINE_MAX) /* I1 */
+                if (c[0] == '\n' || c[0] == '\r')
+                        return 1;
+                if (n + (size_t) r > TOPIC_LIST_LINE_MAX) /* I1 */
                         return -EBADMSG;
-                l->line[n++] = (char) (c == '\0' ? INVALID : c);
+                if (c[0] == '\0')
+                        c[0] = INVALID;
+                memcpy(l->line + n, c, (size_t) r);
+                n += (size_t) r;
         }
 }
 
@@ -72,8 +76,7 @@ static char *trim(char *s) {
         size_t n;
 
         /* Files that were concatenated have a mark in the middle. */
-        if (strncmp(s, UTF8_BOM, strlen(UTF8_BOM)) == 0)
-                s += strlen(UTF8_BOM);
+        s += utf8_mark_length(s, strlen(s));
         s += strspn(s, " \t");
         for (n = strlen(s); n > 0 && (s[n - 1] == ' ' || s[n - 1] == '\t'); n--)
                 s[n - 1] = '\0';
@@ -102,4 +105,9 @@ int topic_list_next(struct topic_list *l, const char **ret) {
                 if ((unsigned char) *p < ' ' || (unsigned char) *p > '~')
                         *p = INVALID;
         return -EBADMSG;
+}
+
+void topic_list_done(struct topic_list *l) {
+        if (l->from_utf16)
+                (void) iconv_close(TAKE_PTR(l->from_utf16));
 }

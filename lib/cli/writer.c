@@ -14,6 +14,7 @@
 
 #include "base/alloc.h"
 #include "base/text/base64.h"
+#include "base/text/hex.h"
 #include "base/text/text.h"
 #include "cli/interrupt.h"
 
@@ -144,8 +145,7 @@ void writer_put_int(struct writer *w, int64_t v) {
 }
 
 static void put_escaped(struct writer *w, unsigned char c) {
-        static const char hex[] = "0123456789abcdef";
-        char sequence[6] = "\\u00";
+        char sequence[7] = "\\u00";
 
         switch (c) {
         case '"':
@@ -162,8 +162,7 @@ static void put_escaped(struct writer *w, unsigned char c) {
                 sequence[1] = 't';
                 break;
         default:
-                sequence[4] = hex[c >> 4];
-                sequence[5] = hex[c & 15];
+                hex_write(sequence + 4, &c, 1);
                 writer_put(w, sequence, 6);
                 return;
         }

@@ -9,10 +9,12 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/text/hex.h"
+#include "base/text/text.h"
 #include "cli/writer.h"
 #include "input/json-text.h"
 
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
+#define UTF8_NOTE ". The input must be JSON in UTF-8"
 
 static bool is_in_object(const struct json_stream *s) {
         return s->depth > (s->is_in_list ? 1 : 0);
@@ -32,9 +34,9 @@ static int invalid(struct json_stream *s, size_t i, const char *why) {
         const uint64_t byte = s->column + i + 1;
 
         if (s->line == s->object_line)
-                return reject(s, "invalid JSON at byte %" PRIu64 ": %s", byte, why);
+                return reject(s, "invalid JSON at byte %" PRIu64 ": %s" UTF8_NOTE, byte, why);
         return reject(s,
-                      "invalid JSON at line %" PRIu64 ", byte %" PRIu64 ": %s",
+                      "invalid JSON at line %" PRIu64 ", byte %" PRIu64 ": %s" UTF8_NOTE,
                       s->line + 1,
                       byte,
                       why);
@@ -42,7 +44,7 @@ static int invalid(struct json_stream *s, size_t i, const char *why) {
 
 static bool is_escape(const char *p) {
         if (p[1] == 'u')
-                return json_hex4(p + 2) >= 0;
+                return hex_number(p + 2, 4) >= 0;
         return p[1] != '\0' && strchr("\"\\/bfnrt", p[1]);
 }
 
@@ -153,13 +155,9 @@ static ssize_t scan_start(struct json_stream *s, const char *p, size_t n) {
                 s->is_in_list = *p == '[';
                 return 1;
         }
-        /* Not only at the start of the input, because files get concatenated. */
-        if (memcmp(p, BYTE_ORDER_MARK, MIN(n, strlen(BYTE_ORDER_MARK))) == 0)
-                return n < strlen(BYTE_ORDER_MARK) ? 0 : (ssize_t) strlen(BYTE_ORDER_MARK);
-        if ((uint8_t) *p >= 0xfe)
-                return reject(s,
-                              "the input seems to be UTF-16, but JSON must be UTF-8. "
-                              "Convert it with: iconv -f UTF-16 -t UTF-8");
+        /* A byte order mark can come between objects, because files get concatenated. */
+        if ((uint8_t) *p == 0xef && (n < 3 || utf8_mark_length(p, n) > 0))
+                return (ssize_t) utf8_mark_length(p, n);
         if (*p == ',')
                 return invalid(s, 0, "commas between objects need [ and ] around all objects");
         return invalid(s,

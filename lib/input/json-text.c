@@ -2,24 +2,11 @@
 
 #include "input/json-text.h"
 
+#include "base/text/hex.h"
+#include "base/text/text.h"
+
 /* Enough for a quoted name of 256 characters that are all written as \uNNNN. */
 #define SHORT_STRING_MAX (256 * 6 + 2)
-
-int json_hex4(const char *p) {
-        int v = 0;
-
-        for (size_t i = 0; i < 4; i++) {
-                const int lower = (uint8_t) p[i] | 0x20;
-
-                if (p[i] >= '0' && p[i] <= '9')
-                        v = v << 4 | (p[i] - '0');
-                else if (lower >= 'a' && lower <= 'f')
-                        v = v << 4 | (lower - 'a' + 10);
-                else
-                        return -EINVAL;
-        }
-        return v;
-}
 
 static const char *string_end(const char *p) {
         for (p++; *p != '"'; p++)
@@ -86,16 +73,6 @@ struct json_text json_text_field(struct json_text object, const char *name) {
         return (struct json_text){ 0 };
 }
 
-static char *put_utf8(char *dest, uint32_t c) {
-        static const uint8_t lead[] = { 0x00, 0xc0, 0xe0, 0xf0 };
-        unsigned n_more = (c >= 0x80) + (c >= 0x800) + (c >= 0x10000);
-
-        *dest++ = (char) (lead[n_more] | c >> 6 * n_more);
-        while (n_more-- > 0)
-                *dest++ = (char) (0x80 | (c >> 6 * n_more & 0x3f));
-        return dest;
-}
-
 /* Reads the escape at *@p and advances past it. Return: the code point; -EILSEQ. */
 static int read_escape(const char **p) {
         static const char letters[] = "\"\\/bfnrt", bytes[] = "\"\\/\b\f\n\r\t";
@@ -108,14 +85,14 @@ static int read_escape(const char **p) {
         }
 
         *p += 6;
-        high = json_hex4(s + 2);
+        high = hex_number(s + 2, 4);
         if (high < 0xd800 || high > 0xdfff)
                 return high;
         if (high > 0xdbff || s[6] != '\\' || s[7] != 'u')
                 return -EILSEQ;
 
         *p += 6;
-        low = json_hex4(s + 8);
+        low = hex_number(s + 8, 4);
         if (low < 0xdc00 || low > 0xdfff)
                 return -EILSEQ;
         return 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00);
@@ -135,7 +112,7 @@ static ssize_t decode_string(const char *p, const char *end, char *dest) {
                 c = read_escape(&p);
                 if (c < 0)
                         return c;
-                at = put_utf8(at, (uint32_t) c);
+                at += utf8_write(at, (uint32_t) c);
         }
 }
 

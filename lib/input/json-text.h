@@ -32,9 +32,6 @@ static inline bool json_text_is(struct json_text v, const char *s) {
         return v.p && v.n == strlen(s) && memcmp(v.p, s, v.n) == 0;
 }
 
-/* The value of four hex digits, or -EINVAL. */
-int json_hex4(const char *p);
-
 /* Takes the next item of an array or object and advances @rest, which starts as the whole value. An
  * object yields names and values in turn. Returns false after the last item. */
 bool json_text_next(struct json_text *rest, struct json_text *ret);

@@ -4,6 +4,8 @@
 
 #include <string.h>
 
+#include "base/text/hex.h"
+
 #define DEPTH_MAX 64u
 #define COUNT_MAX 1000 /* as in RE2 */
 #define NOT_ASCII 128u
@@ -144,10 +146,9 @@ static unsigned read_character(struct parser *s) {
         if (!skip(s, "\\"))
                 return read_literal(s);
         c = read_literal(s);
-        if (c == 'x' && strspn(s->at, "0123456789abcdefABCDEF") >= 2) {
-                c = 0;
-                for (int i = 0; i < 2; i++, s->at++)
-                        c = c << 4 | (unsigned) ((*s->at & 0xf) + (*s->at > '9' ? 9 : 0));
+        if (c == 'x' && hex_number(s->at, 2) >= 0) {
+                c = (unsigned) hex_number(s->at, 2);
+                s->at += 2;
                 return MIN(c, NOT_ASCII);
         }
         if (!in_ranges("09AZaz", c))

@@ -13,6 +13,7 @@
 #include "base/alloc.h"
 #include "base/text/base64.h"
 #include "base/text/format.h"
+#include "base/text/hex.h"
 #include "io/portable.h"
 #include "s3/backend.h"
 
@@ -272,8 +273,7 @@ static int hash_source(struct transfer *t, struct io_bucket_error *error) {
         is_ok = is_ok && EVP_DigestFinal_ex(context, digest, NULL);
         EVP_MD_CTX_free(context);
 
-        for (size_t i = 0; i < SHA256_BYTES; i++)
-                (void) snprintf(t->sha256 + 2 * i, 3, "%02x", digest[i]);
+        hex_write(t->sha256, digest, SHA256_BYTES);
         return is_ok ? r : s3_out_of_memory(error);
 }
 

@@ -3,9 +3,9 @@
 
 #include <ctype.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <strings.h>
 
+#include "base/text/hex.h"
 #include "base/text/parse.h"
 #include "base/text/text.h"
 
@@ -31,13 +31,10 @@ static const char *parse_directory(const char *path, char ret[static S3_URL_MAX]
                 return "a directory needs an absolute path, as in file:///mnt/cold";
 
         for (const char *p = path; *p; p++) {
-                if (p[0] != '%' || !isxdigit((unsigned char) p[1]) ||
-                    !isxdigit((unsigned char) p[2])) {
-                        ret[n++] = *p;
-                        continue;
-                }
-                ret[n++] = (char) strtoul((const char[]){ p[1], p[2], '\0' }, NULL, 16);
-                p += 2;
+                const int byte = *p == '%' ? hex_number(p + 1, 2) : -1;
+
+                ret[n++] = (char) (byte < 0 ? *p : byte);
+                p += byte < 0 ? 0 : 2;
         }
         while (n > 1 && ret[n - 1] == '/')
                 n--;

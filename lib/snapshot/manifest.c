@@ -10,6 +10,7 @@
 #include "base/alloc.h"
 #include "base/crc32c.h"
 #include "base/text/format.h"
+#include "base/text/hex.h"
 
 #define INDEX_DIGITS 20u
 #define LINE_MAX_BYTES 1024u
@@ -296,20 +297,9 @@ static bool take_word(const char **p, const char *end, char *dest, size_t n_max)
         return true;
 }
 
-static int hex_value(char c) {
-        return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -EINVAL;
-}
-
 static bool take_hex(const char **p, const char *end, uint8_t *dest, size_t n) {
-        if ((size_t) (end - *p) < 2 * n)
+        if ((size_t) (end - *p) < 2 * n || !hex_read(*p, dest, n))
                 return false;
-        for (size_t i = 0; i < n; i++) {
-                int high = hex_value((*p)[2 * i]), low = hex_value((*p)[2 * i + 1]);
-
-                if (high < 0 || low < 0)
-                        return false;
-                dest[i] = (uint8_t) (high << 4 | low);
-        }
         *p += 2 * n;
         return true;
 }

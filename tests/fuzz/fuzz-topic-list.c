@@ -9,7 +9,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
-        struct topic_list list = {};
+        _cleanup_(topic_list_done) struct topic_list list = {};
         const char *name;
         int r;
 

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/kafka/lookup.h"
 
-#include <stdio.h>
-
+#include "base/text/hex.h"
 #include "base/text/parse.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
@@ -165,9 +164,7 @@ const char *kafka_cluster_id(struct kafka_call *call) {
         const struct node_identity *id = datadir_identity(call->broker->datadir);
         char *text = kafka_new(call, char, 2 * sizeof(id->cluster_id) + 1);
 
-        for (size_t i = 0; text && i < sizeof(id->cluster_id); i++)
-                (void) snprintf(text + 2 * i, 3, "%02x", id->cluster_id[i]);
-        return text;
+        return text ? hex_write(text, id->cluster_id, sizeof(id->cluster_id)) : NULL;
 }
 
 enum kafka_error kafka_partition_error(enum drmq_error error) {

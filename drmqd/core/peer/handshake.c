@@ -8,6 +8,7 @@
 
 #include "base/feature-level.h"
 #include "base/text/format.h"
+#include "base/text/hex.h"
 #include "log/datadir.h"
 #include "proto/drmq.pb-c.h"
 #include "proto/message.h"
@@ -118,17 +119,11 @@ int peer_bound_proof_make(const void *secret,
 }
 
 static const char *cluster_text(char dest[static CLUSTER_TEXT_MAX], const uint8_t *id) {
-        static const char digits[] = "0123456789abcdef";
-
         if (cluster_id_is_null(id))
                 return "no cluster";
 
         memcpy(dest, "cluster ", 8);
-        for (size_t i = 0; i < PEER_CLUSTER_ID_BYTES; i++) {
-                dest[8 + 2 * i] = digits[id[i] >> 4];
-                dest[9 + 2 * i] = digits[id[i] & 15];
-        }
-        dest[8 + 2 * PEER_CLUSTER_ID_BYTES] = '\0';
+        hex_write(dest + 8, id, PEER_CLUSTER_ID_BYTES);
         return dest;
 }
 

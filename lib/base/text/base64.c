@@ -1,23 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/text/base64.h"
 
+#include <limits.h>
+#include <openssl/evp.h>
+
 #include "base/alloc.h"
 
+/* OpenSSL counts the text in an int. */
+#define INPUT_BYTES_MAX ((size_t) INT_MAX / 2)
+
 void base64_write(char *dest, const void *p, size_t n) {
-        static const char digits[] =
-                "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-        const uint8_t *bytes = p;
+        assert(n <= INPUT_BYTES_MAX);
 
-        for (size_t i = 0; i < n; i += 3) {
-                const int group = bytes[i] << 16 | (i + 1 < n ? bytes[i + 1] << 8 : 0) |
-                                  (i + 2 < n ? bytes[i + 2] : 0);
-
-                *dest++ = digits[group >> 18];
-                *dest++ = digits[group >> 12 & 63];
-                *dest++ = (char) (i + 1 < n ? digits[group >> 6 & 63] : '=');
-                *dest++ = (char) (i + 2 < n ? digits[group & 63] : '=');
-        }
-        *dest = '\0';
+        (void) EVP_EncodeBlock((uint8_t *) dest, p, (int) n);
 }
 
 static int base64_value(char c) {
@@ -60,7 +55,7 @@ ssize_t base64_read(const char *text, size_t n, uint8_t *dest, size_t n_dest) {
 }
 
 char *base64_encode(const void *p, size_t n) {
-        char *text = n <= SIZE_MAX / 2 ? mem_alloc(BASE64_BYTES(n)) : NULL;
+        char *text = n <= INPUT_BYTES_MAX ? mem_alloc(BASE64_BYTES(n)) : NULL;
 
         if (text)
                 base64_write(text, p, n);

@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/hex.h"
 #include "base/text/parse.h"
 
 char *format_bytes(char dest[static FORMAT_MAX], uint64_t n_bytes) {
@@ -155,14 +156,12 @@ char *format_time_ms(char dest[static FORMAT_MAX], int64_t ms) {
 }
 
 char *format_id128(char dest[static FORMAT_MAX], const uint8_t id[static 16]) {
-        for (size_t i = 0; i < 16; i++)
-                (void) snprintf(dest + 2 * i, 3, "%02x", id[i]);
-        return dest;
+        return hex_write(dest, id, 16);
 }
 
 char *format_incarnation(char dest[static FORMAT_MAX], uint64_t incarnation) {
         for (size_t i = 0; i < 8; i++)
-                (void) snprintf(dest + 2 * i, 3, "%02x", (unsigned) (incarnation >> 8 * i & 255));
+                hex_write(dest + 2 * i, &(uint8_t){ (uint8_t) (incarnation >> 8 * i) }, 1);
         return dest;
 }
 

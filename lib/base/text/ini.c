@@ -108,7 +108,7 @@ static struct ini_line parse_line(char *s, size_t n, const char **section) {
         char *equals;
 
         if (memchr(s, 0, n)) {
-                line.why = "the line contains a NUL byte";
+                line.why = "the line contains a NUL byte, expected text in UTF-8";
                 return line;
         }
 
@@ -140,11 +140,7 @@ static struct ini_line parse_line(char *s, size_t n, const char **section) {
 }
 
 int ini_parse(const char *text, size_t n, ini_callback_t callback, void *userdata) {
-        static const struct ini_line utf16 = {
-                .kind = INI_MALFORMED,
-                .number = 1,
-                .why = "the file is encoded as UTF-16, save it as UTF-8",
-        };
+        const size_t n_mark = utf8_mark_length(text, n);
         struct ini_reader reader = { .text = text, .n = n };
         _cleanup_(mem_freep) char *copy = NULL;
         const char *section = NULL;
@@ -155,16 +151,13 @@ int ini_parse(const char *text, size_t n, ini_callback_t callback, void *userdat
         assert(text || n == 0);
         assert(callback);
 
-        if (n >= 2 && (memcmp(text, "\xff\xfe", 2) == 0 || memcmp(text, "\xfe\xff", 2) == 0))
-                return MIN(callback(userdata, &utf16), 0);
-
         reader.line_end = n > 0 && memchr(text, '\n', n) ? '\n' : '\r';
         copy = reader.copy = mem_alloc(n + 1);
         if (!copy)
                 return -ENOMEM;
-        if (n >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0) { /* a byte order mark */
-                reader.text += 3;
-                reader.n -= 3;
+        if (n_mark > 0) {
+                reader.text += n_mark;
+                reader.n -= n_mark;
         }
 
         while ((s = next_line(&reader, &k, &number))) {

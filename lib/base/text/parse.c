@@ -14,6 +14,8 @@
 #include <time.h>
 
 #include "base/alloc.h"
+#include "base/text/hex.h"
+#include "base/text/text.h"
 #include "base/zone.h"
 
 #define WHITESPACE " \t\r\n"
@@ -808,21 +810,11 @@ int parse_address_list(const char *s, uint16_t default_port, struct address **re
         return 0;
 }
 
-static int hex_value(char c) {
-        if (is_digit(c))
-                return c - '0';
-        if (c >= 'a' && c <= 'f')
-                return c - 'a' + 10;
-        if (c >= 'A' && c <= 'F')
-                return c - 'A' + 10;
-        return -EINVAL;
-}
-
 /* What stands behind a backslash at *s; moves past it. Return: the byte. */
 static int read_escape(const char **s) {
         static const char names[] = "abefnrtv\\\"'", values[] = "\a\b\033\f\n\r\t\v\\\"'";
         const char *name;
-        int high, low, v = 0;
+        int v = 0;
 
         if (**s >= '0' && **s <= '7') {
                 for (unsigned i = 0; i < 3 && **s >= '0' && **s <= '7'; i++, (*s)++)
@@ -831,14 +823,9 @@ static int read_escape(const char **s) {
         }
 
         if (**s == 'x') {
-                high = hex_value((*s)[1]);
-                if (high < 0)
-                        return high;
-                low = hex_value((*s)[2]);
-                if (low < 0)
-                        return low;
-                *s += 3;
-                return high * 16 + low;
+                v = hex_number(*s + 1, 2);
+                *s += v < 0 ? 0 : 3;
+                return v;
         }
 
         name = **s ? strchr(names, **s) : NULL;
@@ -898,26 +885,15 @@ bool group_name_is_valid(const char *s) {
 }
 
 bool wide_name_is_valid(const char *s) {
-        static const uint32_t lowest[] = { 0x20, 0xa0, 0x800, 0x10000 }; /* by continuation bytes */
-        const uint8_t *p = (const uint8_t *) s;
-
         assert(s);
 
         if (!s[0] || strlen(s) > TOPIC_NAME_MAX)
                 return false;
-        while (*p) {
-                const unsigned n = (unsigned) ((*p >= 0xc0) + (*p >= 0xe0) + (*p >= 0xf0));
-                uint32_t c = n == 0 ? *p : *p & (0x3fU >> n);
+        for (size_t n = strlen(s), length; n > 0; s += length, n -= length) {
+                uint32_t c;
 
-                if (*p >= 0xf8 || (n == 0 && *p >= 0x7f))
-                        return false;
-                p++;
-                for (unsigned i = 0; i < n; i++, p++) {
-                        if ((*p & 0xc0) != 0x80)
-                                return false;
-                        c = c << 6 | (*p & 0x3fU);
-                }
-                if (c < lowest[n] || c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff))
+                length = utf8_read(s, n, &c);
+                if (length == 0 || c < ' ' || (c >= 0x7f && c < 0xa0))
                         return false;
         }
         return true;

@@ -3,12 +3,11 @@
 
 #include <locale.h>
 #include <pthread.h>
-#include <stdlib.h>
 #include <wctype.h>
 
+#include "base/text/hex.h"
 #include "base/text/text.h"
 
-#define UTF8_BYTES_MAX 4u
 #define SHARP_S 0xdfu
 
 /* For the case mappings of Unicode. Without that locale, only ASCII is folded. */
@@ -24,8 +23,6 @@ static char fold_byte(uint32_t c) {
 
 /* Returns the number of bytes that it has written. */
 static size_t put_folded(char *dest, uint32_t c) {
-        size_t n;
-
         /* Some letters, such as the Greek sigma, have two small forms and one capital. */
         if (unicode)
                 c = towlower_l(towupper_l(c, unicode), unicode);
@@ -33,30 +30,17 @@ static size_t put_folded(char *dest, uint32_t c) {
                 dest[0] = dest[1] = 's';
                 return 2;
         }
-        n = c < 0x80 ? 1 : c < 0x800 ? 2 : c < 0x10000 ? 3 : 4;
-        for (size_t i = n - 1; i > 0; i--, c >>= 6)
-                dest[i] = (char) (0x80 | (c & 0x3f));
-        dest[0] = fold_byte(n == 1 ? c : 0xff00u >> n | c);
-        return n;
+        return utf8_write(dest, c < 0x80 ? (uint32_t) fold_byte(c) : c);
 }
 
-/* This and the next two functions return the length of the character at @p, or 0 if it has another form. */
-static size_t read_utf8(const uint8_t *p, size_t n, uint32_t *ret) {
-        const size_t length = utf8_sequence_length(p, n);
-
-        *ret = p[0] & 0x7fu >> length;
-        for (size_t i = 1; i < length; i++)
-                *ret = *ret << 6 | (p[i] & 0x3fu);
-        return length;
-}
-
+/* This and the next function return the length of the character at @p, or 0 if it has another form. */
 static size_t read_utf16_escape(const uint8_t *p, size_t n, uint32_t *ret) {
-        char digits[5] = {};
+        const int unit =
+                n >= 6 && p[0] == '\\' && p[1] == 'u' ? hex_number((const char *) p + 2, 4) : -1;
 
-        if (n < 6 || p[0] != '\\' || p[1] != 'u' ||
-            strspn(memcpy(digits, p + 2, 4), "0123456789abcdefABCDEF") != 4)
+        if (unit < 0)
                 return 0;
-        *ret = (uint32_t) strtoul(digits, NULL, 16);
+        *ret = (uint32_t) unit;
         return 6;
 }
 
@@ -89,7 +73,7 @@ fold(const uint8_t **from, const uint8_t *end, bool unescapes, char *dest, size_
                 uint32_t c = 0;
 
                 if (*p >= 0x80)
-                        length = read_utf8(p, (size_t) (end - p), &c);
+                        length = utf8_read(p, (size_t) (end - p), &c);
                 else if (unescapes && *p == '\\')
                         length = read_escape(p, (size_t) (end - p), &c);
                 if (length > 0)

@@ -3,17 +3,11 @@
 
 #include <string.h>
 
-static const char digits[] = "0123456789abcdef";
+#include "base/text/hex.h"
 
 const char *sender_format(char dest[static SENDER_TEXT_SIZE], const char *name) {
-        char *p = dest;
-
-        *p++ = 'u';
-        for (size_t i = 0; i < SENDER_NAME_MAX && name[i]; i++) {
-                *p++ = digits[(uint8_t) name[i] >> 4];
-                *p++ = digits[(uint8_t) name[i] & 15];
-        }
-        *p = '\0';
+        dest[0] = 'u';
+        hex_write(dest + 1, name, strnlen(name, SENDER_NAME_MAX));
         return dest;
 }
 
@@ -23,15 +17,11 @@ bool senders_parse(const char *text, struct senders *ret) {
 
                 if (ret->n == SENDERS_MAX || (ret->n > 0 && *text++ != ',') || *text++ != 'u')
                         return false;
-                n = strspn(text, digits) / 2;
-                if (n > SENDER_NAME_MAX)
+                n = strcspn(text, ",") / 2;
+                if (n > SENDER_NAME_MAX || !hex_read(text, ret->names[ret->n], n) ||
+                    memchr(ret->names[ret->n], 0, n))
                         return false;
-                for (size_t i = 0; i < n; i++, text += 2) {
-                        ret->names[ret->n][i] = (char) ((strchr(digits, text[0]) - digits) << 4 |
-                                                        (strchr(digits, text[1]) - digits));
-                        if (!ret->names[ret->n][i])
-                                return false;
-                }
+                text += 2 * n;
                 ret->names[ret->n][n] = '\0';
         }
         return true;

@@ -16,6 +16,29 @@ size_t utf8_sequence_length(const void *p, size_t n) {
         return length;
 }
 
+size_t utf8_read(const void *p, size_t n, uint32_t *ret_code) {
+        const uint8_t *s = p;
+        const size_t length = s[0] < 0x80 ? 1 : utf8_sequence_length(s, n);
+
+        *ret_code = length == 1 ? s[0] : s[0] & 0x7fu >> length;
+        for (size_t i = 1; i < length; i++)
+                *ret_code = *ret_code << 6 | (s[i] & 0x3fu);
+        return length;
+}
+
+size_t utf8_write(char *dest, uint32_t code) {
+        const size_t n = code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
+
+        for (size_t i = n - 1; i > 0; i--, code >>= 6)
+                dest[i] = (char) (0x80 | (code & 0x3f));
+        dest[0] = (char) (n == 1 ? code : 0xff00u >> n | code);
+        return n;
+}
+
+size_t utf8_mark_length(const void *p, size_t n) {
+        return n >= 3 && memcmp(p, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+}
+
 size_t text_span(const char *s, size_t n) {
         const uint8_t *p = (const uint8_t *) s;
         size_t i = 0;
@@ -38,17 +61,6 @@ char *text_blank_controls(char *s) {
         return s;
 }
 
-/* Returns the character at @p. A byte that is not UTF-8 counts as Latin-1. */
-static uint32_t decode(const uint8_t *p, size_t n, size_t *ret_length) {
-        const size_t length = utf8_sequence_length(p, n) ?: 1;
-        uint32_t code = length == 1 ? p[0] : p[0] & (0x7fu >> length);
-
-        for (size_t i = 1; i < length; i++)
-                code = code << 6 | (p[i] & 0x3fu);
-        *ret_length = length;
-        return code;
-}
-
 const char *text_find_invisible(const char *s, size_t n, uint32_t *ret_code) {
         /* Spaces, the soft hyphen, fillers, joiners, separators and marks of direction. */
         static const uint16_t ranges[][2] = {
@@ -58,9 +70,12 @@ const char *text_find_invisible(const char *s, size_t n, uint32_t *ret_code) {
         };
         const uint8_t *p = (const uint8_t *) s;
 
-        for (size_t i = 0, length; i < n; i += length) {
-                const uint32_t code = decode(p + i, n - i, &length);
+        for (size_t i = 0, length; i < n; i += length ?: 1) {
+                uint32_t code;
 
+                length = utf8_read(p + i, n - i, &code);
+                if (length == 0)
+                        continue;
                 /* Joiners belong to the spelling of Persian words and of emoji. */
                 if ((code == 0x200c || code == 0x200d) && i > 0 && p[i - 1] >= 0x80 &&
                     i + length < n && p[i + length] >= 0x80)

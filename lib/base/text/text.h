@@ -9,8 +9,16 @@
 
 #include "base/macro.h"
 
+#define UTF8_BYTES_MAX 4u
+
 /* The length of the UTF-8 sequence of several bytes that starts at @p, or 0 if it is not valid. */
 size_t utf8_sequence_length(const void *p, size_t n);
+/* Reads one character from @n bytes, at least one. Returns its length, or 0 if it is not valid. */
+size_t utf8_read(const void *p, size_t n, uint32_t *ret_code);
+/* Writes one character without a NUL, and returns its length. */
+size_t utf8_write(char *dest, uint32_t code);
+/* The length of the byte order mark that starts at @p, or 0 if there is none. */
+size_t utf8_mark_length(const void *p, size_t n);
 
 /* The number of bytes before the first control byte. */
 size_t text_span(const char *s, size_t n);

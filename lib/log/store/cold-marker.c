@@ -3,6 +3,7 @@
 
 #include "base/alloc.h"
 #include "base/text/format.h"
+#include "base/text/hex.h"
 
 #define HEADER "drmq-cold 1\n"
 #define HEADER_BYTES (sizeof(HEADER) - 1)
@@ -10,14 +11,7 @@
 #define MARKER_BYTES_MAX (HEADER_BYTES + (size_t) COLD_MARKER_IDS_MAX * LINE_BYTES)
 
 static bool parse_line(const char line[static LINE_BYTES], uint8_t id[static 16]) {
-        for (size_t i = 0; i < LINE_BYTES - 1; i++) {
-                const char c = line[i];
-
-                if ((c < '0' || c > '9') && (c < 'a' || c > 'f'))
-                        return false;
-                id[i / 2] = (uint8_t) (id[i / 2] << 4 | (c <= '9' ? c - '0' : c - 'a' + 10));
-        }
-        return line[LINE_BYTES - 1] == '\n';
+        return hex_read(line, id, 16) && line[LINE_BYTES - 1] == '\n';
 }
 
 int cold_marker_parse(const char *text, size_t n, struct cold_marker *ret) {

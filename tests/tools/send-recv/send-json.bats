@@ -101,7 +101,7 @@ send_within() { # MEGABYTES
 
         send < <(iconv -t UTF-16 "$cases/array.json")
         expect 1
-        says 'UTF-16.*iconv'
+        says 'invalid JSON.*must be JSON in UTF-8'
 }
 
 @test "common departures from JSON are named" {

@@ -2,8 +2,11 @@
 
 /* HMAC-SHA256 by the vectors of RFC 4231, and what a secret may be. */
 
+#include <stdio.h>
+
 #include "auth/auth.h"
 #include "auth/hmac.h"
+#include "auth/password.h"
 #include "tests/lib/test.h"
 
 static void check(const void *key, size_t n_key, const void *data, size_t n, const char *hex) {
@@ -117,5 +120,39 @@ TEST(a_prepared_key_gives_the_same_hmac) {
                 hmac_compute(&h, bytes + n, sizeof(bytes) - n, actual);
                 ASSERT_OK(auth_hmac_sha256(bytes, n, bytes + n, sizeof(bytes) - n, expected));
                 ASSERT_TRUE(auth_is_equal(actual, expected));
+        }
+}
+
+#define MARK "\xef\xbb\xbf"
+#define SECRET "-0123456789abcdef"
+
+/* Another result would lock out the users and nodes that have such a file. */
+TEST(a_file_gives_the_same_secret_in_every_release) {
+        static const struct {
+                const char *file, *password, *cluster_secret;
+        } rows[] = {
+                { SECRET "\r\n", SECRET, SECRET },
+                { MARK SECRET "\n", SECRET, SECRET },
+                { MARK MARK SECRET, SECRET, MARK SECRET },
+                { " " MARK SECRET, " " MARK SECRET, MARK SECRET },
+                { "\xef\xbb" SECRET, "\xef\xbb" SECRET, "\xef\xbb" SECRET },
+                { "\xff\xfe" SECRET "\xa0", "\xff\xfe" SECRET "\xa0", "\xff\xfe" SECRET "\xa0" },
+                { MARK "short", "short", MARK "short" },
+        };
+        char path[4096], password[PASSWORD_BYTES_MAX + 1];
+
+        (void) snprintf(path, sizeof(path), "%s/secret", test_tmpdir());
+        for (size_t i = 0; i < ELEMENTSOF(rows); i++) {
+                size_t offset;
+                const size_t n = auth_secret_trim(rows[i].file, strlen(rows[i].file), &offset);
+                FILE *f = fopen(path, "we");
+
+                ASSERT_EQ(n, strlen(rows[i].cluster_secret));
+                ASSERT_EQ(memcmp(rows[i].file + offset, rows[i].cluster_secret, n), 0);
+                ASSERT_NOT_NULL(f);
+                ASSERT_TRUE(fputs(rows[i].file, f) >= 0);
+                ASSERT_EQ(fclose(f), 0);
+                ASSERT_OK(password_read(path, password));
+                ASSERT_STREQ(password, rows[i].password);
         }
 }

@@ -95,7 +95,8 @@ TEST(malformed_lines_are_named_and_the_rest_is_read) {
                "4 ! invalid section header, expected [name]\n"
                "5 ! invalid section header, expected [name]\n"
                "6 [t]\n7 t: 'a' 'b'\n");
-        EXPECT("[s]\na=b\0c\nd=e\n", "1 [s]\n2 ! the line contains a NUL byte\n3 s: 'd' 'e'\n");
+        EXPECT("[s]\na=b\0c\nd=e\n",
+               "1 [s]\n2 ! the line contains a NUL byte, expected text in UTF-8\n3 s: 'd' 'e'\n");
 }
 
 TEST(indented_lines_are_lines) {
