@@ -207,7 +207,6 @@ struct json_source {
         struct json_stream stream;
         struct json_message message;
         bool has_warned_of_priority, has_warned_of_id;
-        bool lacks_priorities; /* the cluster is too old for them */
         char place[64];
 };
 
@@ -282,19 +281,18 @@ static int check_origin(const struct source *src, struct sender *s, struct json_
                                src->message.topic);
 }
 
-static void warn_of_priority(struct sender *s, struct json_source *j, const char *why) {
+static void warn_of_priority(struct sender *s, struct json_source *j) {
         if (j->has_warned_of_priority)
                 return;
         j->has_warned_of_priority = true;
         progress_clear(&s->progress);
-        log_warning("%s: ignoring a priority: %s", place_of(j), why);
+        log_warning("%s: ignoring a priority: %s", place_of(j), JSON_PRIORITY_RULE);
 }
 
-/* Release 0.3.0 ignored "priority", so input may use that name for something else. A priority that cannot be
- * honoured is therefore a warning, and the message is still sent. */
+/* Input may use the name "priority" for something else. An invalid one is therefore a warning, and the message is
+ * still sent. */
 static int send_object(struct sender *s, struct json_source *j) {
         struct json_message *m = &j->message;
-        int r;
 
         s->ids.options.replace = m->replace;
         if ((s->ids.options.until_finished || m->replace.replaces) && !m->id &&
@@ -306,16 +304,8 @@ static int send_object(struct sender *s, struct json_source *j) {
                             m->replace.replaces ? "replace" : "until-finished");
         }
         if (m->has_bad_priority)
-                warn_of_priority(s, j, JSON_PRIORITY_RULE);
-        sender_label(s, j->lacks_priorities ? m->default_priority : m->priority, m->id);
-        r = sender_send(s, &m->outgoing, &m->times);
-        if (r != -EOPNOTSUPP || s->priority == 0 || m->default_priority > 0)
-                return r;
-
-        j->lacks_priorities = true;
-        j->has_warned_of_priority = false;
-        warn_of_priority(s, j, drmq_client_error(s->client));
-        sender_label(s, /* priority= */ 0, m->id);
+                warn_of_priority(s, j);
+        sender_label(s, m->priority, m->id);
         return sender_send(s, &m->outgoing, &m->times);
 }
 
