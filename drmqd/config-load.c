@@ -19,6 +19,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
+#include "base/feature-level.h"
 #include "base/text/format.h"
 #include "base/fs.h"
 #include "base/text/ini.h"
@@ -713,6 +714,19 @@ static int check_cluster(const struct config *c, struct config_notes *notes) {
                 if (r < 0)
                         return r;
         }
+        if (c->broker.feature_level > 0 && c->broker.feature_level < FEATURE_LEVEL_FLOOR) {
+                r = config_notes_add(
+                        notes,
+                        LOG_ERR,
+                        NULL,
+                        "cluster.feature_level is %" PRIu64
+                        ", but this version serves only at level %u or above. Remove the setting."
+                        " The data is then raised to that level, and older versions reject it",
+                        c->broker.feature_level,
+                        FEATURE_LEVEL_FLOOR);
+                if (r < 0)
+                        return r;
+        }
         if (c->broker.feature_level > FEATURE_LEVEL_MAX && !BUG(LATER_LEVEL)) {
                 r = config_notes_add(notes,
                                      LOG_ERR,
@@ -720,7 +734,7 @@ static int check_cluster(const struct config *c, struct config_notes *notes) {
                                      "cluster.feature_level is %" PRIu64
                                      ", but this version supports only %u to %u",
                                      c->broker.feature_level,
-                                     FEATURE_LEVEL_MIN,
+                                     FEATURE_LEVEL_FLOOR,
                                      FEATURE_LEVEL_MAX);
                 if (r < 0)
                         return r;

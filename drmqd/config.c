@@ -241,7 +241,7 @@ const struct config_key config_keys[] = {
           USEC_PER_SEC, 365 * USEC_PER_DAY, "10s", true,
           "split a shard when the nodes have been uneven for this long", { { "off", 0 } } },
         { "cluster.feature_level", CONFIG_COUNT, MEMBER(broker.feature_level),
-          FEATURE_LEVEL_MIN, UINT16_MAX, "auto", false,
+          1, UINT16_MAX, "auto", false,
           "the highest feature level that the node offers", { { "auto", 0 } } },
 
         { "tls.certificate_file", CONFIG_FILENAME, MEMBER(tls.certificate_file), 0, 0, "none", false,

@@ -18,6 +18,7 @@
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/drive.h"
+#include "drmqd/core/cluster/floor.h"
 #include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/cold/cache.h"
 #include "drmqd/core/cold/control.h"
@@ -47,6 +48,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/listeners.h"
+#include "drmqd/core/node/level.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/node/slowness.h"
 #include "drmqd/core/peer/gossip.h"
@@ -92,7 +94,6 @@
 #define SHARE_POLL_USEC (20 * USEC_PER_MSEC)
 /* A directory is made with these: metadata, and one that holds messages. */
 #define N_SHARDS_AT_BIRTH 2u
-#define FEATURE_LEVEL_METADATA_CLEANER 9u
 
 void broker_config_init(struct broker_config *c) {
         *c = (struct broker_config){
@@ -387,6 +388,7 @@ static void on_settle(struct broker *b) {
         if (b->stage == BROKER_FAILED)
                 return; /* nothing is answered any more */
 
+        floor_settle(b->floor);
         topics_settle(b);
         mirror_reports_settle(b);
         if (surveys)
@@ -436,18 +438,18 @@ static void on_shard_groups(void *userdata, struct shard *s) {
                 coordinator_on_applied(s->coordinator);
 }
 
-static void on_shard_ready(void *userdata, struct shard *s) {
-        struct broker *b = userdata;
+/* A start waits for the shards that need no other node. */
+static bool delays_start(const struct broker *b, const struct shard *s) {
+        return shard_is_alone(s) && !s->is_ready &&
+               (!shard_is_established(s) || broker_has_floor(b) || floor_is_imminent(b->floor));
+}
 
-        b->must_survey = true;
-        coordinator_on_leader(s->coordinator, shard_is_writable(s));
-        if (b->stage == BROKER_SERVING)
-                (void) topics_reconcile(b); /* what the leader before did not finish */
+static void finish_start(struct broker *b) {
         if (b->stage != BROKER_STARTING)
                 return;
 
         for (size_t i = 0; i < b->n_shards; i++)
-                if (shard_is_alone(b->shards[i]) && !b->shards[i]->is_ready)
+                if (delays_start(b, b->shards[i]))
                         return;
 
         (void) topics_reconcile(b); /* or the next start */
@@ -456,6 +458,25 @@ static void on_shard_ready(void *userdata, struct shard *s) {
         for (size_t i = 0; i < b->n_shards; i++) /* dead letters have waited for this */
                 coordinator_on_applied(b->shards[i]->coordinator);
         b->events->on_ready(b->userdata);
+}
+
+static void on_shard_ready(void *userdata, struct shard *s) {
+        struct broker *b = userdata;
+
+        b->must_survey = true;
+        coordinator_on_leader(s->coordinator, shard_is_writable(s));
+        if (b->stage == BROKER_SERVING)
+                (void) topics_reconcile(b); /* what the leader before did not finish */
+        finish_start(b);
+}
+
+static bool on_shard_may_be_ready(void *userdata, struct shard *s) {
+        struct broker *b = userdata;
+
+        if (floor_admits(b->floor, s))
+                return true;
+        finish_start(b);
+        return false;
 }
 
 static void on_shard_checkpoint(void *userdata, struct shard *s, int error) {
@@ -488,7 +509,6 @@ static void on_shard_event_done(void *userdata) {
  * cover. Without any policy, the size of the log has to start it. */
 static void start_metadata_cleaner(struct shard *s) {
         if (!s->state->policies.is_enabled && shard_is_writable(s) && !s->is_stopping &&
-            s->state->cluster.feature_level >= FEATURE_LEVEL_METADATA_CLEANER &&
             cleaner_finds_padding(s->cleaner, s->checkpoint_bytes))
                 cleaner_log_entry(s->cleaner);
 }
@@ -568,6 +588,7 @@ static const struct shard_events shard_events = {
         .on_copied = on_shard_copied,
         .on_rolled = on_shard_rolled,
         .on_ready = on_shard_ready,
+        .may_be_ready = on_shard_may_be_ready,
         .on_groups = on_shard_groups,
         .on_checkpoint = on_shard_checkpoint,
         .on_tick = on_shard_tick,
@@ -617,11 +638,8 @@ static struct retention_limits broker_retention(const struct broker_config *conf
 static enum journal_format journal_allowed_format(void *userdata) {
         const struct broker *b = userdata;
 
-        if (b->stage != BROKER_SERVING || broker_cluster(b)->feature_level < FEATURE_LEVEL_JOURNAL)
-                return JOURNAL_FORMAT_NONE;
-        return broker_cluster(b)->feature_level < FEATURE_LEVEL_JOURNAL_STAMPS
-                       ? JOURNAL_FORMAT_PLAIN
-                       : JOURNAL_FORMAT_STAMPED;
+        return b->stage == BROKER_SERVING && broker_has_floor(b) ? JOURNAL_FORMAT_STAMPED
+                                                                 : JOURNAL_FORMAT_NONE;
 }
 
 static const struct journal_events journal_events = {
@@ -1032,7 +1050,7 @@ int broker_new(struct io *io,
         kafka_init_metrics(&b->metrics);
         if (auth_new(b, config) < 0 || history_new(&b->history) < 0 ||
             readiness_new(b, &b->readiness) < 0 || activities_new(b, &b->activities) < 0 ||
-            slowness_new(b, &b->slowness) < 0)
+            slowness_new(b, &b->slowness) < 0 || floor_new(b, &b->floor) < 0)
                 return -ENOMEM;
         broker_apply(b, config);
         r = node_labels_from(config->rack, config->only_role, &b->labels);
@@ -1183,6 +1201,7 @@ struct broker *broker_free(struct broker *b) {
                 shard_free(b->shards[b->n_shards - 1]);
         }
         mem_free(b->shards);
+        b->floor = floor_free(b->floor);
         b->cold_cache = cold_cache_free(b->cold_cache);
         b->transactions = transaction_service_free(b->transactions);
         b->ordered = ordered_coordinator_free(b->ordered);

@@ -247,13 +247,14 @@ overwrite() {
         cluster_wait_healthy
 }
 
-@test "steps that a user could have forged, before the feature level rises" {
-        cluster_start 1 --set cluster.feature_level=10
-        drmqctl topics create drmq-steps.work billing --partitions 1
-        drmqctl users add ann --no-password
-        drmqctl acl allow ann write --topic '*'
-        drmqctl acl add ann deny write --topic billing
-        everywhere steps-forgeable 'may be held when the feature level rises'
+@test "the data of an older release that cannot be raised" {
+        cluster_start 1
+        cluster_kill 1
+        rm -r "$(cluster_data 1)"
+        tar -C "$(cluster_node_dir 1)" -xf "$BATS_TEST_DIRNAME/../golden/releases/0.2.0/stopped.tar.zst" data
+        overwrite 0 DRGW
+        cluster_node_start 1
+        everywhere upgrade-pending 'rejects writes until its data is raised from feature level 5 to 14'
 }
 
 @test "dead letters wait for the rights and the quota of the user who set the redrive policy" {

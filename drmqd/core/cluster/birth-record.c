@@ -2,16 +2,13 @@
 /* The first entries of a cluster, from who founded it: birth-record.h. */
 #include "drmqd/core/cluster/birth-record.h"
 
-#include <syslog.h>
-
 #include "base/alloc.h"
-#include "base/messages.h"
 #include "raft/membership.h"
 #include "state/state.h"
 
 bool birth_record_is_valid(const struct birth_record *b) {
         if (cluster_id_is_null(b->cluster_id) || b->n_members == 0 ||
-            b->n_members > BIRTH_MEMBERS_MAX || b->feature_level < FEATURE_LEVEL_MIN)
+            b->n_members > BIRTH_MEMBERS_MAX || b->feature_level == 0)
                 return false;
 
         for (size_t i = 0; i < b->n_members; i++) {
@@ -51,30 +48,11 @@ bool birth_record_parse_anonymous(struct birth_record *b, const char *text) {
         return false;
 }
 
-void birth_record_restrict(struct birth_record *b,
-                           enum anonymous_access value,
-                           const struct tracer *tracer) {
-        /* An older founder would ignore the field, and its first entries would differ. */
-        if (b->feature_level >= FEATURE_LEVEL_ACCESS)
-                b->anonymous = value;
-        else if (value != ANONYMOUS_ADMIN)
-                trace(tracer,
-                      LOG_WARNING,
-                      DRMQ_MESSAGE_OPEN_ACCESS,
-                      /* fields= */ NULL,
-                      "Ignoring auth.initial_anonymous, because the new cluster's feature level "
-                      "has no logins. Anonymous clients are administrators");
-}
-
-static bool has_labels(const struct birth_record *b) {
-        return b->feature_level >= FEATURE_LEVEL_PLACEMENT;
-}
-
 static struct cluster_shard first_placement(const struct birth_record *b, uint64_t shard) {
         const enum node_role role = shard == 0 ? NODE_ROLE_METADATA : NODE_ROLE_DATA;
         struct cluster_shard s = { .number = shard };
 
-        for (unsigned takes_any = !has_labels(b); s.n_nodes == 0; takes_any++)
+        for (unsigned takes_any = 0; s.n_nodes == 0; takes_any++)
                 for (size_t i = 0; i < b->n_members && s.n_nodes < BIRTH_VOTERS_MAX; i++)
                         if (takes_any || node_labels_have_role(&b->members[i].labels, role))
                                 s.nodes[s.n_nodes++] = b->members[i].node_id;
@@ -117,7 +95,7 @@ static void write_cluster(const struct birth_record *b, struct byte_writer *w) {
                 cluster_write_shard(w, &shard);
         }
         cluster_write_feature_level(w, b->feature_level);
-        for (size_t i = 0; i < b->n_members && has_labels(b); i++)
+        for (size_t i = 0; i < b->n_members; i++)
                 if (!node_labels_equal(&b->members[i].labels, &(struct node_labels){}))
                         placement_write_labels(w, b->members[i].node_id, &b->members[i].labels);
 }

@@ -27,7 +27,7 @@ struct birth_member {
         uint64_t node_id;
         uint64_t incarnation;
         char address[NODE_ADDRESS_MAX + 1];
-        struct node_labels labels; /* count only from FEATURE_LEVEL_PLACEMENT on */
+        struct node_labels labels;
 };
 
 struct birth_record {
@@ -48,10 +48,6 @@ birth_record_find(const struct birth_record *b, uint64_t node_id, uint64_t incar
 const char *birth_record_anonymous(const struct birth_record *b);
 /* The reverse. Returns false if @text is not such a value. */
 bool birth_record_parse_anonymous(struct birth_record *b, const char *text);
-/* Applies auth.initial_anonymous, or warns if the record's feature level is too low for it. */
-void birth_record_restrict(struct birth_record *b,
-                           enum anonymous_access value,
-                           const struct tracer *tracer);
 
 /**
  * birth_settle() - make the directory of a founder

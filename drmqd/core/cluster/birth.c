@@ -9,6 +9,7 @@
 
 #include "base/alloc.h"
 #include "base/text/format.h"
+#include "base/feature-level.h"
 #include "base/messages.h"
 #include "drmqd/core/cluster/admit.h"
 #include "proto/drmq.pb-c.h"
@@ -149,7 +150,7 @@ static uint64_t common_level(const struct birth *b) {
 
         for (size_t i = 0; i < b->n_nodes; i++)
                 level = MIN(level, peers_feature_level(b->peers, b->nodes[i]));
-        return MAX(level, FEATURE_LEVEL_MIN);
+        return MAX(level, FEATURE_LEVEL_FLOOR);
 }
 
 static void found(struct birth *b) {
@@ -165,7 +166,7 @@ static void found(struct birth *b) {
         while (cluster_id_is_null(record->cluster_id));
         record->time_ms = clock_now_ms(b->clock);
         record->feature_level = common_level(b);
-        birth_record_restrict(record, b->anonymous, b->tracer);
+        record->anonymous = b->anonymous;
         for (size_t i = 0; i < b->n_nodes; i++) {
                 struct birth_member *m = record->members + record->n_members++;
 
@@ -339,9 +340,6 @@ static void on_join_answer(struct peer_call *c, int error, const struct frame *a
                 note_leader(b, m->error);
         else if (m->error && m->error->code == DRMQ_ERROR_BUSY)
                 return; /* it is being found out whether it may */
-        else if (m->error && m->error->code == DRMQ_ERROR_NOT_PERMITTED && b->provisional_id != 0 &&
-                 peers_feature_level_at(b->peers, a->address) < FEATURE_LEVEL_PLACEMENT)
-                set_id(b, my_id(b)); /* an older version assigns no IDs */
         else if (m->error && m->error->code != DRMQ_ERROR_NONE)
                 wait_for(b, "%s cannot join the cluster: %s", b->name, m->error->text);
         else if (m->cluster_id.len == sizeof(b->cluster_id) &&

@@ -39,7 +39,7 @@ static int be_born_alone(struct broker *b, enum anonymous_access anonymous) {
         memcpy(record->cluster_id, founder.cluster_id, sizeof(record->cluster_id));
         record->time_ms = io_wall_ms(b->io);
         record->feature_level = b->feature_level;
-        birth_record_restrict(record, anonymous, b->tracer);
+        record->anonymous = anonymous;
         record->n_members = 1;
         record->members[0].node_id = id->node_id;
         record->members[0].incarnation = identity_incarnation(id);

@@ -35,7 +35,6 @@
 #include "drmqd/core/conn/trial.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/conn/forgers.h"
 #include "state/cluster/balancing.h"
 #include "state/cluster/marks.h"
 
@@ -180,11 +179,8 @@ static enum drmq_error judge_room(struct decision *d, uint64_t id, const char *a
         if (c->nodes.n_nodes - count_nodes(c, NODE_REMOVED) >= admit_nodes_max(c))
                 return refuse(d,
                               DRMQ_ERROR_TOO_MANY,
-                              "The cluster has reached the limit of %u nodes%s",
-                              admit_nodes_max(c),
-                              c->feature_level < FEATURE_LEVEL_PLACEMENT
-                                      ? "; more nodes require feature level 7 (see drmqctl nodes)"
-                                      : "");
+                              "The cluster has reached the limit of %u nodes",
+                              admit_nodes_max(c));
         return DRMQ_ERROR_NONE;
 }
 
@@ -508,7 +504,6 @@ static void write_join_labels(const struct decision *d, uint64_t id, struct byte
         const struct cluster_node *n = cluster_node(cluster_of(d), id);
 
         if (d->request && d->request->peer &&
-            cluster_of(d)->feature_level >= FEATURE_LEVEL_PLACEMENT &&
             !node_labels_equal(n ? &n->labels : &(struct node_labels){},
                                link_labels(d->request->peer)))
                 placement_write_labels(w, id, link_labels(d->request->peer));
@@ -856,9 +851,6 @@ static enum drmq_error judge_shard_change(struct decision *d, struct byte_writer
 }
 
 static enum drmq_error judge_split(struct decision *d, struct byte_writer *w) {
-        if (decide_level_is_coming(d->broker, FEATURE_LEVEL_SPLITS))
-                return refuse(
-                        d, DRMQ_ERROR_BUSY, "The cluster is about to enable splits; try again");
         d->id = DRMQ_MESSAGE_SHARD_SPLIT;
         return split_decide_request(d->broker, d->message, w, d->text);
 }
@@ -881,8 +873,7 @@ static enum drmq_error judge_preference(struct decision *d, struct byte_writer *
         next.nodes[0] = q->to_node_id;
         if (s->nodes[0] != q->to_node_id)
                 cluster_write_shard(w, &next);
-        if (cluster_of(d)->feature_level >= FEATURE_LEVEL_BALANCER &&
-            (w->size > 0 || !s->is_pinned))
+        if (w->size > 0 || !s->is_pinned)
                 balancing_write_pin(w, s->number, /* is_pinned= */ true);
         return DRMQ_ERROR_NONE;
 }
@@ -908,58 +899,6 @@ enum drmq_error decide_level_error(const struct broker *b, uint64_t level) {
         return common_level(b, &broker_metadata(b)->state->cluster) >= level
                        ? DRMQ_ERROR_BUSY
                        : DRMQ_ERROR_NOT_PERMITTED;
-}
-
-/* Whether every node can read it. */
-static enum drmq_error judge_access_level(struct decision *d) {
-        const struct cluster *c = cluster_of(d);
-
-        if (c->feature_level >= FEATURE_LEVEL_ACCESS)
-                return DRMQ_ERROR_NONE;
-        if (common_level(d->broker, c) >= FEATURE_LEVEL_ACCESS)
-                return refuse(d,
-                              DRMQ_ERROR_BUSY,
-                              "The cluster is about to enable access control; try again");
-        return refuse(
-                d,
-                DRMQ_ERROR_UNKNOWN_TYPE,
-                "Access control is not available until every node runs this version (see drmqctl nodes)");
-}
-
-static enum drmq_error judge_access(struct decision *d, struct byte_writer *w) {
-        const enum drmq_error code = judge_access_level(d);
-
-        return code != DRMQ_ERROR_NONE
-                       ? code
-                       : users_validate_change(d->broker, d->message, w, d->text, sizeof(d->text));
-}
-
-static enum drmq_error judge_anonymous(struct decision *d, const char *value) {
-        const char *why = users_validate_anonymous(d->broker, value);
-
-        if (why)
-                return refuse(d, DRMQ_ERROR_INVALID_ARGUMENT, "%s", why);
-        /* An older node would ignore the setting and stay open. A repair sets it at any feature level. */
-        return cluster_setting(cluster_of(d), REVIEW_KEY) && streq(value, "admin")
-                       ? DRMQ_ERROR_NONE
-                       : judge_access_level(d);
-}
-
-static enum drmq_error judge_setting_level(struct decision *d) {
-        const struct cluster *c = cluster_of(d);
-
-        if (c->feature_level >= FEATURE_LEVEL_SETTINGS)
-                return DRMQ_ERROR_NONE;
-        if (common_level(d->broker, c) >= FEATURE_LEVEL_SETTINGS)
-                return refuse(
-                        d,
-                        DRMQ_ERROR_BUSY,
-                        "The cluster is about to enable the feature level that cluster settings "
-                        "require; try again");
-        return refuse(d,
-                      DRMQ_ERROR_NOT_PERMITTED,
-                      "Cluster settings are not available until every node runs this version (see "
-                      "drmqctl nodes)");
 }
 
 static enum drmq_error
@@ -997,7 +936,7 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
                 is_set && streq(q->key, ANONYMOUS_KEY) && cluster_setting(c, REVIEW_KEY);
         _cleanup_(mem_freep) char *why = NULL;
         const struct broker *b = d->broker;
-        enum drmq_error code;
+        const char *problem;
         int r = 0;
 
         if (strlen(q->key) > SETTING_KEY_MAX || strlen(q->value) > SETTING_VALUE_MAX)
@@ -1006,11 +945,10 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
                               "A key can be at most %u bytes long, and a value at most %u",
                               SETTING_KEY_MAX,
                               SETTING_VALUE_MAX);
-        if (streq(q->key, THROTTLE_RATES_KEY) && c->feature_level >= FEATURE_LEVEL_THROTTLE_RATES)
+        if (streq(q->key, THROTTLE_RATES_KEY))
                 return judge_throttle(d, q->value, w);
         /* What is there can go, also where this version does not know it. */
-        if ((is_set || !s) &&
-            !(setting_is_retired_key(q->key) && c->feature_level >= FEATURE_LEVEL_MARKS))
+        if ((is_set || !s) && !setting_is_retired_key(q->key))
                 r = b->events->on_judge_setting
                             ? b->events->on_judge_setting(b->userdata, q->key, q->value, &why)
                             : -EINVAL;
@@ -1023,16 +961,9 @@ static enum drmq_error judge_setting(struct decision *d, struct byte_writer *w) 
                               why ?: "This node does not support cluster settings");
         if (is_set ? s && streq(s->value, q->value) && !ends_review : !s)
                 return DRMQ_ERROR_NONE; /* I2 */
-        if (is_set && strncmp(q->key, "limits.dedup_", strlen("limits.dedup_")) == 0 &&
-            c->feature_level < FEATURE_LEVEL_IDS)
-                return refuse(
-                        d,
-                        DRMQ_ERROR_NOT_PERMITTED,
-                        "%s cannot be set until the cluster is at feature level 8 (see drmqctl nodes)",
-                        q->key);
-        code = streq(q->key, ANONYMOUS_KEY) ? judge_anonymous(d, q->value) : judge_setting_level(d);
-        if (code != DRMQ_ERROR_NONE)
-                return code;
+        problem = streq(q->key, ANONYMOUS_KEY) ? users_validate_anonymous(b, q->value) : NULL;
+        if (problem)
+                return refuse(d, DRMQ_ERROR_INVALID_ARGUMENT, "%s", problem);
         if (!s && c->settings.n_nodes >= CLUSTER_SETTINGS_MAX)
                 return refuse(d,
                               DRMQ_ERROR_TOO_MANY,
@@ -1074,10 +1005,6 @@ static enum drmq_error judge_balance_change(struct decision *d, struct byte_writ
         const Drmq__Proto__BalanceChangeRequest *q = d->message;
         const bool pauses = q->change == DRMQ__PROTO__BALANCE_CHANGE__BALANCE_CHANGE_PAUSE;
 
-        if (cluster_of(d)->feature_level < FEATURE_LEVEL_BALANCER)
-                return refuse(d,
-                              decide_level_error(d->broker, FEATURE_LEVEL_BALANCER),
-                              BALANCER_LEVEL_TEXT);
         if (q->change == DRMQ__PROTO__BALANCE_CHANGE__BALANCE_CHANGE_UNPIN)
                 return judge_unpin(d, q->shard, w);
         if (!pauses && q->change != DRMQ__PROTO__BALANCE_CHANGE__BALANCE_CHANGE_RESUME)
@@ -1098,11 +1025,6 @@ static enum drmq_error judge_replicas_change(struct decision *d, struct byte_wri
         char problem[TARGET_PROBLEM_MAX];
         enum drmq_error code;
 
-        if (cluster_of(d)->feature_level < FEATURE_LEVEL_TARGETS)
-                return refuse(
-                        d,
-                        decide_level_error(d->broker, FEATURE_LEVEL_TARGETS),
-                        "The replicas of a topic cannot be changed until every node runs this version (see drmqctl nodes)");
         code = target_plan_request(broker_metadata_state(d->broker), d->message, w, problem);
         return code != DRMQ_ERROR_NONE ? refuse(d, code, "%s", problem) : code;
 }
@@ -1123,7 +1045,6 @@ static void write_legacy(struct broker *b, struct byte_writer *w) {
                            NODE_ACTIVE);
         for (; shard.number < 2; shard.number++)
                 cluster_write_shard(w, &shard);
-        cluster_write_feature_level(w, FEATURE_LEVEL_MIN);
 }
 
 /* The labels that a node is running with, if shard 0 should log them and has not yet; else NULL. */
@@ -1148,17 +1069,6 @@ static void write_new_labels(const struct broker *b, struct byte_writer *w) {
                 if (l)
                         placement_write_labels(w, n->id, l);
         }
-}
-
-#define SPREAD_AFTER_KEY "cluster.spread_after"
-
-/* Before splits existed, nothing recorded which partitions programs write together atomically. A released libdrmq
- * cannot do that across shards, and shards never merge, so an upgraded cluster leaves the decision to its operator. */
-static bool must_not_spread(const struct state *metadata, uint64_t next_level) {
-        const struct cluster *c = &metadata->cluster;
-
-        return c->feature_level < FEATURE_LEVEL_SPLITS && next_level >= FEATURE_LEVEL_SPLITS &&
-               metadata->topic_partitions.n_nodes > 1 && !cluster_setting(c, SPREAD_AFTER_KEY);
 }
 
 /* One thing that is to be decided because of what is so. */
@@ -1190,20 +1100,12 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
 
         level = common_level(b, c);
         if (level > c->feature_level) {
-                const bool holds_back = must_not_spread(broker_metadata_state(b), level);
-
-                forger_warn(b, level);
                 cluster_write_feature_level(w, level);
-                if (holds_back)
-                        cluster_write_setting(w, SPREAD_AFTER_KEY, "off");
                 (void) decide(d,
                               DRMQ_MESSAGE_FEATURE_LEVEL,
                               "All nodes support feature level %" PRIu64
-                              ", so the cluster now uses it%s",
-                              level,
-                              holds_back ? ". " SPREAD_AFTER_KEY
-                                           " was set to off; see drmq.conf(5) for when to unset it"
-                                         : "");
+                              ", so the cluster now uses it",
+                              level);
                 return;
         }
 
@@ -1215,7 +1117,7 @@ static void plan_one(struct decision *d, struct byte_writer *w) {
                 return;
         }
 
-        if (c->feature_level >= FEATURE_LEVEL_PLACEMENT && !decide_labels_are_current(b)) {
+        if (!decide_labels_are_current(b)) {
                 write_new_labels(b, w);
                 (void) decide(d, NULL, "the racks or roles of nodes have changed");
                 return;
@@ -1433,7 +1335,7 @@ static void decision_go(struct decision *d) {
         else if (d->type == FRAME_CONFIG_CHANGE)
                 code = judge_setting(d, &w);
         else if (d->type == FRAME_ACCESS_CHANGE)
-                code = judge_access(d, &w);
+                code = users_validate_change(b, d->message, &w, d->text, sizeof(d->text));
         else if (d->type == FRAME_SHARD_CHANGE)
                 code = judge_shard_change(d, &w);
         else if (d->type == FRAME_BALANCE_CHANGE)

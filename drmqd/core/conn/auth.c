@@ -195,7 +195,7 @@ bool auth_may_be_stale(const struct broker *b) {
         if (b->auth->is_current || !s)
                 return false;
         /* Without Raft, the log is corrupt and has been applied only in part. */
-        return !s->raft || !(shard_is_alone(s) && (shard_is_writable(s) || s->has_failed));
+        return !s->raft || !(shard_is_alone(s) && (shard_is_established(s) || s->has_failed));
 }
 
 static bool is_joining(const struct broker *b) {

@@ -82,7 +82,7 @@ static void await_on_read(struct shard_read *read, int error) {
 /* Whether what is applied here may be less than what was acknowledged. Who is to be alone takes it over from
  * another one first; of one that has failed there is no more to come. */
 static bool may_be_behind(const struct shard *s) {
-        return s && s->raft && !(shard_is_alone(s) && (shard_is_writable(s) || s->has_failed));
+        return s && s->raft && !(shard_is_alone(s) && (shard_is_established(s) || s->has_failed));
 }
 
 static bool await_begin(struct request *r,

@@ -64,18 +64,13 @@ static bool lacks_any_topic(const struct grants *g, void *userdata) {
         return false;
 }
 
-const char *forger_predict(const struct broker *b) {
+void forger_warn(struct broker *b) {
         const struct state *metadata = broker_metadata_state(b);
+        const char *user = NULL;
 
-        return metadata->cluster.feature_level < FEATURE_LEVEL_LEADER_STEPS &&
-                               steps_next_topic(metadata, NULL)
-                       ? forger_find(b, /* steps= */ NULL, lacks_any_topic, (void *) metadata)
-                       : NULL;
-}
-
-void forger_warn(struct broker *b, uint64_t level) {
-        const char *user = level >= FEATURE_LEVEL_LEADER_STEPS ? forger_predict(b) : NULL;
-
+        if (metadata->cluster.feature_level < FEATURE_LEVEL_LEADER_STEPS &&
+            steps_next_topic(metadata, NULL))
+                user = forger_find(b, /* steps= */ NULL, lacks_any_topic, (void *) metadata);
         if (user)
                 trace(b->tracer,
                       LOG_WARNING,

@@ -12,10 +12,8 @@ const char *forger_find(const struct broker *b,
                         const char *steps,
                         bool (*lacks_right)(const struct grants *g, void *userdata),
                         void *userdata);
-/* Below FEATURE_LEVEL_LEADER_STEPS, returns a user because of whom steps may be held at that level. Otherwise NULL. */
-const char *forger_predict(const struct broker *b);
-/* Names that user in the journal. Call it before the cluster is raised to @level. */
-void forger_warn(struct broker *b, uint64_t level);
+/* Logs a user because of whom the steps of an older release may be held. Call it before the feature level is raised. */
+void forger_warn(struct broker *b);
 
 /* Returns the first topic of steps, or the next one after @t. */
 const struct topic *steps_next_topic(const struct state *metadata, const struct topic *t);

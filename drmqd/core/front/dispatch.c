@@ -9,6 +9,7 @@
 #include "drmqd/core/front/permit.h"
 #include "drmqd/core/front/relay.h"
 #include "drmqd/core/front/request-table.h"
+#include "drmqd/core/node/level.h"
 #include "drmqd/core/report/report.h"
 
 static void reject_peer(struct request *r) {
@@ -34,6 +35,16 @@ static void reject_starting(struct request *r) {
                      r->broker->advertise,
                      why[0] ? ". " : "",
                      why);
+}
+
+static void reject_below_floor(struct request *r) {
+        request_fail(r,
+                     DRMQ_ERROR_UNBORN,
+                     "Node %" PRIu64 " at %s is not serving requests yet: it waits for the leader"
+                     " of shard 0 to bring it to feature level %u. See drmqctl status",
+                     datadir_identity(r->broker->datadir)->node_id,
+                     r->broker->advertise,
+                     FEATURE_LEVEL_FLOOR);
 }
 
 static void serve_stopping(struct request *r, const struct request_type *t) {
@@ -65,6 +76,9 @@ static void conn_dispatch(struct request *r) {
                              r->type);
         else if (r->broker->stage == BROKER_STARTING && !(t->stages & SERVED_STARTING))
                 reject_starting(r);
+        else if (broker_awaits_floor(r->broker) &&
+                 !(t->stages & (SERVED_STARTING | SERVED_STOPPING)))
+                reject_below_floor(r);
         else if (r->broker->stage != BROKER_STARTING && r->broker->stage != BROKER_SERVING)
                 serve_stopping(r, t);
         else if (!relay_takes(r))

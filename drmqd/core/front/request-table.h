@@ -7,7 +7,8 @@
 
 struct check;
 
-/* When a client's request is served, apart from BROKER_SERVING. */
+/* When a client's request is served, apart from BROKER_SERVING. The first two also apply while
+ * broker_awaits_floor(). */
 enum {
         /* Before the cluster is bootstrapped. */
         SERVED_STARTING = 1u << 0,

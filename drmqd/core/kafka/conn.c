@@ -13,6 +13,7 @@
 #include "drmqd/core/kafka/sasl.h"
 #include "drmqd/core/kafka/groups/share-session.h"
 #include "drmqd/core/node/hooks.h"
+#include "drmqd/core/node/level.h"
 #include "kafka/oversize.h"
 
 /* What a handler may allocate, mostly for its response. */
@@ -397,7 +398,7 @@ static int conn_next(struct conn *c) {
                 r = frame_reader_next_message(&c->in, &f.body);
         if (r <= 0)
                 return r;
-        if (c->broker->stage == BROKER_STARTING) {
+        if (c->broker->stage == BROKER_STARTING || broker_awaits_floor(c->broker)) {
                 conn_close(c, CONN_END_STOP); /* the client tries another node, or tries again */
                 return 0;
         }

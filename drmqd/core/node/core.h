@@ -215,6 +215,7 @@ struct broker {
         usec_t tie_usec;     /* service/ties.c */
         struct drive *drive; /* brings about what shard 0 wants */
         struct mesh *mesh;   /* cluster/mesh.h */
+        struct floor *floor; /* cluster/floor.h */
         bool auto_join;
         uint64_t n_cluster_changes; /* up to which cluster_settle() has looked */
         uint64_t n_setting_changes; /* the same of settings */

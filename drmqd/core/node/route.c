@@ -3,6 +3,7 @@
 
 #include "base/bug.h"
 #include "base/messages.h"
+#include "drmqd/core/node/level.h"
 
 uint64_t broker_leader(const struct broker *b, uint64_t shard, const char **ret_address) {
         const struct shard *s = broker_find_shard(b, shard);
@@ -104,6 +105,8 @@ enum drmq_error broker_refusal(const struct broker *b, const struct shard *s) {
                 return DRMQ_ERROR_NOT_WRITABLE;
         if (shard_is_writable(s))
                 return DRMQ_ERROR_NONE;
+        if (!broker_has_floor(b) && !broker_awaits_floor(b))
+                return broker_metadata(b)->raft ? DRMQ_ERROR_DISK_FULL : DRMQ_ERROR_NOT_WRITABLE;
         return s->has_lost_quorum ? DRMQ_ERROR_NO_QUORUM : DRMQ_ERROR_NOT_LEADER;
 }
 

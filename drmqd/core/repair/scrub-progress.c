@@ -2,6 +2,7 @@
 /* The file "scrub": a checksum and a ScrubProgress message. It is only a hint, so errors are ignored. */
 #include "base/alloc.h"
 #include "base/crc32c.h"
+#include "drmqd/core/node/level.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub-internal.h"
 
@@ -98,7 +99,7 @@ void scrub_progress_save(struct scrubber *x) {
         struct broker *b = x->broker;
 
         x->must_save = io_job_is_pending(&x->save_job);
-        if (x->must_save || broker_metadata_state(b)->cluster.feature_level < FEATURE_LEVEL_SCRUB)
+        if (x->must_save || !broker_has_floor(b)) /* F4 of cluster/floor.h */
                 return;
         places = new (Drmq__Proto__ScrubPlace, x->n_findings + 1);
         pointers = new (Drmq__Proto__ScrubPlace *, x->n_findings + 1);

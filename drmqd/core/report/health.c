@@ -9,7 +9,6 @@
 #include "base/text/job-result.h"
 #include "base/text/job-step.h"
 #include "drmqd/core/conn/auth.h"
-#include "drmqd/core/conn/forgers.h"
 #include "drmqd/core/conn/issuer.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/dead-letter.h"
@@ -19,6 +18,7 @@
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/core.h"
+#include "drmqd/core/node/level.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/node/slowness.h"
 #include "drmqd/core/repair/scrub.h"
@@ -91,7 +91,7 @@ static bool is_in_transit(const struct broker *b, const struct shard *s) {
 static bool has_no_leader(const struct broker *b, const struct shard *s) {
         return s->raft && !s->has_failed &&
                (raft_leader(s->raft) == 0 ||
-                (raft_role(s->raft) == RAFT_LEADER && !shard_is_writable(s))) &&
+                (raft_role(s->raft) == RAFT_LEADER && !shard_is_established(s))) &&
                !is_in_transit(b, s);
 }
 
@@ -196,6 +196,22 @@ static void check_replication(const struct broker *b, bool is_merged, struct pro
 }
 
 /* ---- Features ---- */
+
+/* A node that has just joined has no level yet, and is reported as catching up. */
+static void check_floor(const struct broker *b, struct problem_list *l) {
+        const struct state *metadata = broker_metadata_state(b);
+
+        if (!broker_has_floor(b) && metadata->index > 0)
+                problem_add(l,
+                            PROBLEM_UPGRADE_PENDING,
+                            b->shard_config.node_id,
+                            PROBLEM_NO_SHARD,
+                            "the node %s until its data is raised from feature level %" PRIu64
+                            " to %u",
+                            broker_awaits_floor(b) ? "serves no clients" : "rejects writes",
+                            metadata->cluster.feature_level,
+                            FEATURE_LEVEL_FLOOR);
+}
 
 static void check_placement(const struct broker *b, struct problem_list *l) {
         struct shortfall_search search = { .metadata = broker_metadata_state(b) };
@@ -356,13 +372,6 @@ static bool has_stuck_step(const struct group *g) {
 }
 
 static void check_steps(const struct broker *b, struct problem_list *l) {
-        if (forger_predict(b))
-                problem_add(
-                        l,
-                        PROBLEM_STEPS_FORGEABLE,
-                        b->shard_config.node_id,
-                        PROBLEM_NO_SHARD,
-                        "unfinished batches and follow-up jobs may be held when the feature level rises");
         for (size_t i = 0; i < b->n_shards; i++) {
                 const struct shard *s = b->shards[i];
                 bool is_stuck = step_runner_is_stuck(s->steps);
@@ -560,6 +569,7 @@ static void check_process(const struct broker *b, struct problem_list *l) {
 
 /* clang-format off */
 static void (*const checks[])(const struct broker *b, struct problem_list *l) = {
+        check_floor,
         check_placement,
         check_schedules,
         check_splits,
@@ -659,7 +669,7 @@ static const char *why_unready(const struct broker *b, char *dest, size_t n_dest
 void handle_health(struct request *r) {
         const struct broker *b = r->broker;
         const bool serves = b->stage == BROKER_SERVING && !has_no_leader(b, broker_metadata(b)) &&
-                            !lacks_tls(b);
+                            !broker_awaits_floor(b) && !lacks_tls(b);
         char reason[SLOW_TEXT_MAX + 32];
         const char *why = serves ? why_unready(b, reason, sizeof(reason)) : NULL;
         char text[500];

@@ -187,9 +187,9 @@ static bool fetch_item_check(struct fetch *f,
                     !shard_knows_its_end(*ret_shard))
                         /* the offset may have been lost */
                         item->error = fetch_unreadable(f, item);
-                else if (f->from_leader && !shard_is_writable(*ret_shard))
+                else if (f->from_leader && !shard_is_established(*ret_shard))
                         item->error = broker_refusal(f->broker, *ret_shard);
-                else if (item->offset > next && !shard_is_writable(*ret_shard))
+                else if (item->offset > next && !shard_is_established(*ret_shard))
                         ; /* this replica lags */
                 else if (item->offset < first || item->offset > next)
                         item->error = DRMQ_ERROR_OFFSET_OUT_OF_RANGE;

@@ -45,6 +45,12 @@ bool shard_is_leader(const struct shard *s) {
                raft_term(s->raft) == s->led_term;
 }
 
+bool shard_is_established(const struct shard *s) {
+        return shard_is_writable(s) ||
+               (shard_is_leader(s) && raft_term_start_index(s->raft) != 0 &&
+                (s->state->index >= raft_term_start_index(s->raft) || BUG(EARLY_LEADER)));
+}
+
 bool shard_is_alone(const struct shard *s) {
         return s->raft && raft_is_voter(s->raft) && !shard_has_others(s);
 }
@@ -122,9 +128,8 @@ static void shard_on_role(struct shard *s) {
 }
 
 static bool shard_become_ready_if(struct shard *s) {
-        if (s->is_ready || s->has_failed || !shard_is_leader(s) ||
-            raft_term_start_index(s->raft) == 0 ||
-            (s->state->index < raft_term_start_index(s->raft) && !BUG(EARLY_LEADER)))
+        if (s->is_ready || !shard_is_established(s) ||
+            (s->events->may_be_ready && !s->events->may_be_ready(s->userdata, s)))
                 return false;
 
         s->is_ready = true; /* I8 */
@@ -874,6 +879,11 @@ void shard_start(struct shard *s) {
                 return;
         shard_shield_loop(s);
         shard_act(s);
+}
+
+void shard_resume(struct shard *s) {
+        if (!s->is_ready && shard_is_established(s))
+                shard_act(s);
 }
 
 void shard_set_retention(struct shard *s, const struct retention_limits *limits) {

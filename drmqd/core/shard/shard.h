@@ -85,6 +85,9 @@ struct shard_events {
         /* Requests may be taken from now on: this replica leads and its no-op is applied (or it
          * found has_gap, and will not lead). */
         void (*on_ready)(void *userdata, struct shard *s);
+        /* We lead, and the no-op is applied. If it returns false, on_ready() waits for shard_resume(). It may
+         * propose. May be NULL. */
+        bool (*may_be_ready)(void *userdata, struct shard *s);
         /* A checkpoint was written, or failed. */
         void (*on_checkpoint)(void *userdata, struct shard *s, int error);
         /* A segment has been closed, because of shard_log_roll() or because it was full. May be
@@ -354,11 +357,15 @@ void shard_set_retention(struct shard *s, const struct retention_limits *limits)
 void shard_prepare_stop(struct shard *s);
 /* Begins to campaign, or to wait for a leader. on_ready() follows once it leads. */
 void shard_start(struct shard *s);
+/* Calls may_be_ready() again, if it is due. */
+void shard_resume(struct shard *s);
 
 /* Whether jobs of it are under way that shard_free() would wait for long. */
 bool shard_is_busy(const struct shard *s);
 bool shard_is_writable(const struct shard *s);
 bool shard_is_leader(const struct shard *s);
+/* Whether it leads and has applied every entry of earlier terms. Only may_be_ready() keeps it from being writable. */
+bool shard_is_established(const struct shard *s);
 /* Whether it needs nobody else to lead, and nobody else can. */
 bool shard_is_alone(const struct shard *s);
 /* False: damage hides what the last offsets are; what is good is served, "the end" is not known. */

@@ -54,11 +54,6 @@ syncs_after_load() {
         drmqctl metrics | awk '$1 == "drmq_journal_syncs_total" { print $2 }'
 }
 
-has_version_under_load() { # VERSION
-        syncs_after_load >/dev/null
-        [ "$(od -A n -t u4 -j 8 -N 4 "$data/journal")" -eq "$1" ]
-}
-
 @test "a start replays the journal" {
         run -1 grep -rq needle data/shard-1
         mv data "$data"
@@ -150,15 +145,6 @@ has_version_under_load() { # VERSION
         is_rejected 'is from another time'
 }
 
-@test "the journal has stamps from feature level 10 on" {
-        for level in 9 10; do
-                rm -rf "$data"
-                start_drmqd_as "$node" --set "cluster.feature_level=$level"
-                wait_until has_version_under_load $((level - 8))
-                stop_drmqd "$node"
-        done
-}
-
 @test "the journal completes a shortened segment, and what it lacks is corruption" {
         segment=data/shard-1/00000000000000000254.log # the journal has all from 48K on
         truncate -s 48K "$segment"
@@ -194,10 +180,9 @@ has_version_under_load() { # VERSION
         drmqctl log verify "$data"
 }
 
-@test "the journal is not used below feature level 9, or if it is off" {
-        for setting in cluster.feature_level=8 log.journal_size=off; do
-                start_drmqd_as "$node" --set "$setting"
-                [ "$(syncs_after_load)" = 0 ]
-                stop_drmqd "$node"
-        done
+@test "the journal is not used if it is off" {
+        start_drmqd_as "$node" --set log.journal_size=off
+        [ "$(syncs_after_load)" = 0 ]
+        [ "$(syncs_after_load)" = 0 ]
+        stop_drmqd "$node"
 }

@@ -436,13 +436,9 @@ TEST(uniform_retention_copies_no_batch) {
 }
 
 TEST(padding_is_freed_without_a_request, .timeout_sec = 60) {
-        static const struct {
-                unsigned feature_level; /* 0: the highest */
-                bool has_policy;
-        } cases[] = { { 0, false }, { 0, true }, { FEATURE_LEVEL_POLICIES - 1, false } };
         const uint64_t n_messages = 2500, n_bytes = 100;
 
-        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
+        for (unsigned has_policy = 0; has_policy < 2; has_policy++) {
                 struct shard_log_stats log;
                 struct node n;
 
@@ -451,22 +447,17 @@ TEST(padding_is_freed_without_a_request, .timeout_sec = 60) {
                 n.f.config.segment_bytes = n.f.config.checkpoint_bytes = SEGMENT_BYTES_MIN;
                 n.f.config.clean_within_usec = WITHIN_USEC;
                 n.f.config.journal_bytes = 0; /* pad every message, as on a quiet node */
-                if (cases[i].feature_level > 0)
-                        n.f.config.feature_level = cases[i].feature_level;
                 start(&n);
                 n.kept = broker_client_topic(&n.c, "kept", 1);
-                if (cases[i].has_policy)
+                if (has_policy)
                         set_retention(&n, "kept", RETENTION_FOREVER);
                 produce_sized(&n, n.kept, 'K', n_messages, n_bytes);
                 broker_fixture_run(&n.f, 30 * USEC_PER_SEC);
 
                 shard_log_stats(shard_of(&n)->log, &log);
-                ASSERT_EQ(shard_of(&n)->state->policies.is_enabled, cases[i].feature_level == 0);
-                if (cases[i].feature_level == 0) {
-                        ASSERT_GT(store_of(&n)->last_index, n_messages / 2);
-                        ASSERT_LE(log.store_bytes, 4 * n_bytes * store_of(&n)->last_index);
-                } else
-                        ASSERT_EQ(store_of(&n)->sequence, 0);
+                ASSERT_TRUE(shard_of(&n)->state->policies.is_enabled);
+                ASSERT_GT(store_of(&n)->last_index, n_messages / 2);
+                ASSERT_LE(log.store_bytes, 4 * n_bytes * store_of(&n)->last_index);
                 ASSERT_EQ(count(&n, n.kept, 0, 'K'), n_messages);
                 end(&n);
         }

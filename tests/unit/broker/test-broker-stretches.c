@@ -304,11 +304,15 @@ TEST(without_sorting_topics_are_separated_only_when_something_must_go) {
 
 TEST(an_upgrade_rewrites_neither_packs_nor_a_long_log, .timeout_sec = 60) {
         for (unsigned has_policies = 0; has_policies < 2; has_policies++) {
+                struct shard_events older;
                 struct node n;
 
                 prepare(&n, 1);
-                n.f.config.feature_level = FEATURE_LEVEL_STRETCHES - 1;
                 create_topics(&n, has_policies);
+                /* Without the metadata, the cleaner writes the packs of older releases. */
+                older = *shard_of(&n)->events;
+                older.metadata = NULL;
+                shard_of(&n)->events = &older;
                 for (unsigned i = 0; i < 50; i++)
                         add_round(&n);
                 if (has_policies) {
@@ -317,7 +321,6 @@ TEST(an_upgrade_rewrites_neither_packs_nor_a_long_log, .timeout_sec = 60) {
                         ASSERT_EQ(status_of(&n).older_bytes, store_bytes(store_of(&n)));
                 }
 
-                n.f.config.feature_level = 0;
                 restart(&n);
                 run(&n, 8 * DAY_SEC);
                 ASSERT_NOT_NULL(cleaner_grouping(shard_of(&n)->cleaner));

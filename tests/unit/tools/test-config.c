@@ -401,8 +401,17 @@ TEST(what_of_a_cluster_does_not_go_together_is_told) {
         expect_note(&r.notes, LOG_ERR, "cluster.peers lists node 2 twice", "");
         expect_note(&r.notes, LOG_ERR, "cluster.peers lists a:1 twice", "node 2 and node 4");
         expect_note(&r.notes, LOG_ERR, "cluster.election_timeout", "cluster.heartbeat");
-        expect_note(&r.notes, LOG_ERR, "cluster.feature_level is 99", "1 to 14");
+        expect_note(&r.notes, LOG_ERR, "cluster.feature_level is 99", "only 14 to");
         ASSERT_EQ(r.notes.n_errors, 5);
+}
+
+TEST(a_feature_level_below_the_floor_is_rejected) {
+        _cleanup_(reading_done) struct reading r;
+
+        read_text(&r, "[cluster]\nfeature_level=13\n");
+        ASSERT_OK(config_check(&r.config, &r.notes));
+        expect_note(&r.notes, LOG_ERR, "cluster.feature_level is 13", "Remove the setting");
+        ASSERT_EQ(r.notes.n_errors, 1);
 }
 
 TEST(what_does_not_go_together_is_told) {

@@ -487,7 +487,7 @@ static uint64_t find_redirect(const struct kafka_call *call,
 /* Decides whether this node serves the partition, rejects it, or names another replica. */
 static void
 choose_replica(const struct kafka_call *call, const struct shard *s, struct fetch_partition *p) {
-        if (shard_is_writable(s))
+        if (shard_is_established(s))
                 p->redirect = find_redirect(call, s, p);
         else if (!shard_is_leader(s) && raft_leader(s->raft) != 0 &&
                  is_in_client_rack(call, s->node_id) && !broker_sheds_readers(call->broker, s))

@@ -3,6 +3,7 @@
 #include "drmqd/core/shard/cleaner/cleaner-internal.h"
 
 #include "base/companions.h"
+#include "base/feature-level.h"
 
 /* A mixed segment adds these points, and any other takes one away. So the cleaner starts if over a quarter of the
  * segments are mixed, but not for topics that are written one after the other. */
@@ -13,7 +14,7 @@ const struct grouping_hints *cleaner_grouping(const struct cleaner *c) {
         const struct shard *s = c->shard;
 
         return s->events->metadata && s->events->metadata(s->userdata)->cluster.feature_level >=
-                                              FEATURE_LEVEL_STRETCHES
+                                              FEATURE_LEVEL_FLOOR
                        ? &c->hints
                        : NULL;
 }

@@ -25,7 +25,7 @@ struct clean_situation {
         usec_t within_usec;     /* log.clean_within */
         uint64_t request_index; /* drmqctl clean: packs that begin at or before it do not wait */
         uint64_t deleted_index; /* that request covers the deletions up to this entry */
-        bool separates;         /* the cluster has FEATURE_LEVEL_STRETCHES */
+        bool separates;         /* the cluster has FEATURE_LEVEL_FLOOR */
         bool is_short;          /* of disk space: one pack at a time, and no merging */
         bool has_shared;        /* another shard lists some of the packs: also one at a time */
         bool is_ahead;          /* those packs wait for the other shard */

@@ -132,7 +132,7 @@ uint64_t cleaner_row_bytes(const struct cleaner *c);
 /* An estimate of how much fuller the disk would be after adopting and rewriting everything: the rows, and the packs
  * that backups hold. */
 uint64_t cleaner_lasting_bytes(const struct cleaner *c);
-/* Returns what a grouping needs to know about the shard's partitions; NULL below FEATURE_LEVEL_STRETCHES. */
+/* Returns what a grouping needs to know about the shard's partitions; NULL below FEATURE_LEVEL_FLOOR. */
 const struct grouping_hints *cleaner_grouping(const struct cleaner *c);
 /* I8 */
 uint64_t cleaner_floor_bytes(const struct cleaner *c);
