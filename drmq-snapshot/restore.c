@@ -39,6 +39,7 @@
 #include "offline/staging.h"
 #include "offline/transactions.h"
 #include "state/cluster/shortfall.h"
+#include "state/old-levels.h"
 
 /* Files stay open until all are written, and are synced then: what reaches the disk meanwhile does so
  * without waiting for it, and one commit of the file system takes most of them. Past this, or as

@@ -656,7 +656,6 @@ static int shell_open(struct shell *s, usec_t started_usec) {
         b.secret_bytes = s->secret.n;
         b.must_have_secret = s->is_open;
         b.lacks_unix_socket = !sockets_has_unix(&s->sockets);
-        b.verifies_nodes = tls_context_config(s->certificates.nodes)->ca_file != NULL;
         b.local_ca = s->certificates.local_ca;
         b.verifies_clients = c->tls.requires_certificate;
         s->tracer = (struct tracer){

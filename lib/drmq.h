@@ -605,7 +605,7 @@ int drmq_member_nack(drmq_member *m,
                      const struct drmq_lease *leases,
                      size_t n,
                      uint64_t delay_usec);
-/* Like drmq_member_nack(), but it is no failure and uses no attempt. It needs feature level 12. */
+/* Like drmq_member_nack(), but it is no failure and uses no attempt. */
 int drmq_member_snooze(drmq_member *m,
                        const struct drmq_lease *leases,
                        size_t n,

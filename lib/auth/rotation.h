@@ -5,9 +5,6 @@
 
 #include "base/macro.h"
 
-#define FEATURE_LEVEL_ROTATION 10u
-/* From this one on, every node replaces its TLS key when the CA is rotated. */
-#define FEATURE_LEVEL_NEW_TLS_KEYS 11u
 #define KEY_ID_DIGITS 16u
 #define INCOMING_SUFFIX ".incoming"
 #define OUTGOING_SUFFIX ".outgoing"

@@ -11,8 +11,6 @@
 #include "base/text/job-result.h"
 #include "base/text/job-step.h"
 
-/* From this level on, the steps of a deleted queue are renamed to ORPHAN_PREFIX "N." QUEUE (service/steps/orphans.c). */
-#define FEATURE_LEVEL_ORPHANS 12u
 #define ORPHAN_PREFIX STEP_PREFIX "_deleted"
 /* Of N, so that the name fits for any queue that can have steps. */
 #define ORPHAN_NUMBERS 10000u

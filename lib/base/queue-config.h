@@ -27,12 +27,10 @@
 
 /* Any topic can have this line, which declares the group of its workers (state/groups/settings/reserved.h). */
 #define DECLARED_GROUP "drmq.group"
-#define FEATURE_LEVEL_DECLARED_GROUPS 13u
 /* These lines give the declared group a role (state/groups/jobs/roles.h). The first is present if a program that
  * only sends has declared it. The second names the group whose decision it takes over. */
 #define DECLARED_BY_SENDER "drmq.group.sender"
 #define DECLARED_REPLACES "drmq.group.replaces"
-#define FEATURE_LEVEL_ROLES 14u
 
 /* GroupJoinRequest.reader */
 enum reader_kind {

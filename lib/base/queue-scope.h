@@ -9,9 +9,6 @@
 
 #include "base/text/parse.h"
 
-#define FEATURE_LEVEL_QUEUE_SETTINGS 12u
-#define QUEUE_SETTINGS_LEVEL_ERROR                                                                 \
-        "Settings for one queue need feature level 12 (see drmqctl nodes)"
 #define SCOPE_SIZE (TOPIC_NAME_MAX + 1)
 #define SCOPE_LENGTH_ERROR                                                                         \
         "The names of the group and the topic have more than 248 characters together"

@@ -5,8 +5,6 @@
 
 #include "base/bytes.h"
 
-#define FEATURE_LEVEL_HISTORY 12u
-#define HISTORY_LEVEL_ERROR "the history of runs needs feature level 12 (see drmqctl nodes)"
 #define RUN_TEXT_MAX 255u
 /* The header that names a job's task. */
 #define TASK_HEADER "drmq-task"

@@ -7,7 +7,7 @@
  *
  *  I1  The current catalog is the highest generation of the first cluster in the marker that has one. A generation
  *      is the number of the writer's claim, so no writer uses it twice.
- *  I2  Catalogs from before FEATURE_LEVEL_CATALOG are named by their index. They count only if the cluster has
+ *  I2  Catalogs from before feature level 9 are named by their index. They count only if the cluster has
  *      published no generation.
  *  I3  An object is deleted only after a catalog without it has become current.
  *

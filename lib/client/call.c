@@ -163,19 +163,15 @@ static void call_retry_later(struct call *c, int error) {
 
 static int call_ask_level(struct call *c, struct session *s) {
         Drmq__Proto__MetadataRequest q = DRMQ__PROTO__METADATA_REQUEST__INIT;
-        uint8_t header[8];
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        int r;
 
         q.current = c->level_check == CALL_LEVEL_CONFIRM;
-        return session_send(s,
-                            &c->request,
-                            FRAME_METADATA,
-                            /* flags= */ 0,
-                            header,
-                            protobuf_c_message_pack(&q.base, header),
-                            NULL,
-                            0,
-                            NULL,
-                            0);
+        byte_writer_init(&w, 0);
+        r = message_pack(&q, &w);
+        return r < 0 ? r
+                     : session_send(
+                               s, &c->request, FRAME_METADATA, 0, w.data, w.size, NULL, 0, NULL, 0);
 }
 
 /* There is a session for it. Return: 0; what session_send() says. */

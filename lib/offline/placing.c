@@ -7,6 +7,7 @@
 
 #include "base/alloc.h"
 #include "offline/rebuild.h"
+#include "state/old-levels.h"
 
 /* No split has this id, because the first entry of shard 0 plans none. */
 #define SPLIT_ID_NONE 1u

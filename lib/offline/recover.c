@@ -21,6 +21,7 @@
 #include "state/cluster/marks.h"
 #include "state/cluster/shortfall.h"
 #include "state/state.h"
+#include "state/old-levels.h"
 
 #define ADDRESS_DEFAULT "127.0.0.1:9092"
 
@@ -372,7 +373,7 @@ static void write_cluster(const struct state *metadata,
                                             });
         }
         if (c->feature_level == 0)
-                cluster_write_feature_level(w, FEATURE_LEVEL_MIN);
+                cluster_write_feature_level(w, FEATURE_LEVEL_FIRST);
 }
 
 static int append(struct appender *a,

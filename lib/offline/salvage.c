@@ -37,6 +37,7 @@
 #include "state/topics/producers.h"
 #include "state/topics/topic-configs.h"
 #include "state/groups/jobs/replacements.h"
+#include "state/old-levels.h"
 
 #define POSITIONS_BYTES ((size_t) 1 << 20)
 #define ACCESS_BYTES ((size_t) 256 << 10)

@@ -77,7 +77,7 @@
         X(60, CONFLICT, EREMCHG, false, "another change came first")                               \
         X(61, TOPIC_FULL, ENOSPC, false, "the topic has reached its max-partition-bytes")
 
-/* The text of a BUSY error. Clients before version 0.5.0 search for it, so it must not change. */
+/* The text of a BUSY error. */
 #define COLD_UNAVAILABLE_TEXT "the messages are in cold storage, which cannot be read at the moment"
 
 enum drmq_error {

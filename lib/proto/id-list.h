@@ -7,8 +7,6 @@
 
 #define LISTED_ID_BYTES_MIN 11u
 
-#define REPLACE_LEVEL_ERROR "Jobs can be replaced only at feature level 12 (see drmqctl nodes)"
-
 /* The part of an id's fingerprint that is the number of its message's partition. */
 #define ID_PARTITION_BITS UINT64_C(0xffffff)
 

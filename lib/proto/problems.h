@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* Problems in responses, and the checks of a shard's replicas. A node runs those checks on its own views, and
- * a client on the views of nodes before version 0.5.0, which send no list. */
+/* Problems in responses, and the checks of a shard's replicas. */
 
 #include "base/problems.h"
 #include "base/time.h"

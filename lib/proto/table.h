@@ -22,7 +22,6 @@ static_assert(sizeof(struct produce_slice) == 32, "layout");
 
 /* Adjacent slices of one partition that have this flag are a run, which the node remembers as one batch. */
 #define PRODUCE_IN_RUN 1u
-#define FEATURE_LEVEL_RUNS 12u
 
 /* The longest idempotency key. */
 #define PRODUCE_KEY_BYTES_MAX 255u
@@ -35,7 +34,7 @@ struct known_id {
 };
 static_assert(sizeof(struct known_id) == 24, "layout");
 
-/* All but the first require feature level 13, and have the hash of a stored id instead of a struct job_key. */
+/* All but the first have the hash of a stored id instead of a struct job_key. */
 enum job_id_kind {
         JOB_ID_UNFINISHED,
         JOB_ID_STORED, /* any message with the id; the request's partition is where one is expected */
@@ -133,7 +132,7 @@ enum settle_kind {
         SETTLE_ABANDON = 6, /* like SETTLE_NACK, but without a delay */
         SETTLE_DELETE =
                 7, /* like SETTLE_ACK, but also if the lease has ended and nobody has the message */
-        SETTLE_SNOOZE = 8, /* like SETTLE_NACK, but it is no failure; needs feature level 12 */
+        SETTLE_SNOOZE = 8, /* like SETTLE_NACK, but it is no failure */
         _SETTLE_KIND_MAX,
 };
 
@@ -154,8 +153,6 @@ static_assert(sizeof(struct settle_row) == 48, "layout");
 /* The number of bytes of GroupFailure.text that a dead letter records. */
 #define FAILURE_TEXT_MAX 1024u
 
-#define JOB_IDS_LEVEL_ERROR                                                                        \
-        "finding jobs, and ids that last until a job has finished, need feature level 11 (see drmqctl nodes)"
 /* The limits of FRAME_JOB_LIST and FRAME_JOB_CHANGE. */
 #define JOB_LIST_MAX 1000u
 #define JOB_CHANGE_MAX 100u

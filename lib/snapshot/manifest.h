@@ -36,11 +36,6 @@
 #include "base/bytes.h"
 #include "base/macro.h"
 
-/* From this one on, a node can back up the whole cluster. */
-#define FEATURE_LEVEL_BACKUP 11u
-/* From this one on, such a backup shows all shards at one moment. */
-#define FEATURE_LEVEL_BACKUP_MOMENT 12u
-
 #define MANIFEST_VERSION 2u
 #define MANIFEST_NAME "manifest"
 #define MANIFEST_CONTENTS_NAME "drmq-snapshot"

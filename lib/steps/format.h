@@ -100,7 +100,6 @@ struct memo {
                 done; /* a bit for each unit of follow-ups, or the number of a batch's jobs that were counted */
         uint64_t succeeded; /* of those jobs */
 };
-#define MEMO_FORMAT "done %" PRIu64 ", succeeded %" PRIu64
 void memo_parse(const char *reason, struct memo *ret);
 
 /* Appends @n jobs to the ranges of a plan. Returns -1 without memory. */

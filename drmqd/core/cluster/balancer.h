@@ -28,9 +28,6 @@
 
 struct balancer;
 
-#define BALANCER_LEVEL_TEXT                                                                        \
-        "Automatic balancing is not available until every node runs this version (see drmqctl nodes)"
-
 /* The gauges are 0 unless this node runs the balancer. */
 struct balancer_stats {
         uint64_t n_planned, n_running, n_dead_nodes, n_crowded_shards;

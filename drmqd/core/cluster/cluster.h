@@ -27,17 +27,12 @@ void decide_what_follows(struct broker *b);
 bool decide_is_up(const struct broker *b, const struct cluster_shard *s);
 /* Whether shard 0 has the rack and roles of every node that is up. */
 bool decide_labels_are_current(const struct broker *b);
-/* Whether all nodes support @level, but it is not logged yet. */
-bool decide_level_is_coming(const struct broker *b, uint64_t level);
 /* Adds one shard of class @k if it needs one to hold @n_partitions. Call it on the leader of shard 0,
  * again after each change, until it returns CLASS_READY. */
 enum class_step decide_class_shards(struct broker *b, struct shard_class k, uint64_t n_partitions);
 /* Adds a shard of class @k on exactly these nodes, unless one of that class is about to be added. */
 void decide_assigned_shard(struct broker *b, struct shard_class k, const uint64_t *nodes);
 void decisions_free_all(struct broker *b);
-/* The error for a request that needs a feature level which the cluster does not use yet: a retriable one
- * if the cluster is about to. */
-enum drmq_error decide_level_error(const struct broker *b, uint64_t level);
 /* FRAME_TRANSFER_LEADER of a node: that it is to be so from now on. */
 void handle_preference(struct request *r);
 

@@ -895,12 +895,6 @@ static uint64_t common_level(const struct broker *b, const struct cluster *c) {
         return level;
 }
 
-enum drmq_error decide_level_error(const struct broker *b, uint64_t level) {
-        return common_level(b, &broker_metadata(b)->state->cluster) >= level
-                       ? DRMQ_ERROR_BUSY
-                       : DRMQ_ERROR_NOT_PERMITTED;
-}
-
 static enum drmq_error
 judge_throttle(struct decision *d, const char *change, struct byte_writer *w) {
         const struct throttle_rates old = throttle_rates_get(cluster_of(d));
@@ -1454,12 +1448,6 @@ void decide_assigned_shard(struct broker *b, struct shard_class k, const uint64_
                 n_up += peers_is_up(b->peers, nodes[i]);
         if (2 * n_up > k.n_replicas)
                 queue_class_shard(b, k, /* n_partitions= */ 0, nodes);
-}
-
-bool decide_level_is_coming(const struct broker *b, uint64_t level) {
-        const struct cluster *c = &broker_metadata(b)->state->cluster;
-
-        return c->feature_level < level && common_level(b, c) >= level;
 }
 
 static void handle(struct request *r, const ProtobufCMessageDescriptor *descriptor) {

@@ -13,7 +13,6 @@
 #include "state/cluster/cluster.h"
 #include "state/cluster/marks.h"
 
-#define FEATURE_LEVEL_THROTTLE_RATES 12u
 #define THROTTLE_KEY "cluster.throttle_bytes_per_second"
 
 struct throttle_rates {

@@ -6,6 +6,7 @@
 #include "base/text/job-step.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/node/route.h"
+#include "state/old-levels.h"
 
 const struct topic *steps_next_topic(const struct state *metadata, const struct topic *t) {
         const struct map_node *n =

@@ -190,7 +190,6 @@ struct broker_config {
         size_t secret_bytes;
         bool must_have_secret; /* it can be reached from outside: without one no node gets in */
         bool lacks_unix_socket;
-        bool verifies_nodes;   /* by certificate, so no link may be unencrypted */
         bool verifies_clients; /* tls.require_client_certificate */
         bool requires_tls;     /* tls.required */
         const char *local_ca;  /* see conn_tls_ca(); borrowed for the life of the broker */

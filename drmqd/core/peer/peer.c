@@ -1176,12 +1176,6 @@ uint32_t peers_feature_level(const struct peers *p, uint64_t node_id) {
         return peer ? peer->feature_level_max : 0;
 }
 
-uint32_t peers_feature_level_at(const struct peers *p, const char *address) {
-        const struct peer *seed = peers_find_seed(p, address);
-
-        return seed ? seed->feature_level_max : 0;
-}
-
 uint64_t peers_find_member(const struct peers *p) {
         LIST_FOREACH((struct list *) &p->peers, peer, struct peer, link)
                 if (link_stands(peer->links[PEER_BULK]) &&

@@ -328,8 +328,6 @@ size_t peers_hears(const struct peers *p, uint64_t *ret);
 /* The highest feature level that a node can do, as it said last; 0: never. One that is down may come back as
  * another version. */
 uint32_t peers_feature_level(const struct peers *p, uint64_t node_id);
-/* The same for the node at an address that was given to peers_set() without an ID. */
-uint32_t peers_feature_level_at(const struct peers *p, const char *address);
 /* A connected node that belongs to a cluster; 0 if there is none. */
 uint64_t peers_find_member(const struct peers *p);
 /* Whether two processes have recently been found running as this node (clone.c). */

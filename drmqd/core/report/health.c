@@ -359,27 +359,9 @@ static void check_results(const struct broker *b, struct problem_list *l) {
 }
 
 /* As gateways report it. */
-static bool has_stuck_step(const struct group *g) {
-        if (!step_origin(g->name))
-                return false;
-        for (uint64_t at = 0; (at = failures_next(g, at)) != UINT64_MAX; at++) {
-                const struct failure *f = failures_find(g, at);
-
-                if (f && memmem(f->text, f->n_text, STEP_STUCK_MARK, strlen(STEP_STUCK_MARK)))
-                        return true;
-        }
-        return false;
-}
-
 static void check_steps(const struct broker *b, struct problem_list *l) {
         for (size_t i = 0; i < b->n_shards; i++) {
-                const struct shard *s = b->shards[i];
-                bool is_stuck = step_runner_is_stuck(s->steps);
-
-                if (shard_is_writable(s) && s->state->groups.failures.n_bytes > 0)
-                        MAP_FOREACH(&s->state->groups.by_id, k)
-                                is_stuck |= has_stuck_step(CONTAINER_OF(k, struct group, by_id));
-                if (is_stuck) {
+                if (step_runner_is_stuck(b->shards[i]->steps)) {
                         problem_add(l,
                                     PROBLEM_FOLLOW_UPS_STUCK,
                                     b->shard_config.node_id,

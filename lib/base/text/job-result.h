@@ -12,9 +12,6 @@
 
 #include "base/text/parse.h"
 
-#define FEATURE_LEVEL_RESULTS 9u
-#define FEATURE_LEVEL_DECIDERS 11u
-#define FEATURE_LEVEL_LARGE_RESULTS 14u
 #define RESULT_PREFIX "drmq-results."
 #define RESULT_NAME_SIZE (sizeof(RESULT_PREFIX) + TOPIC_NAME_MAX)
 /* The header by which a job asks its worker to store the result, and for how long. */
@@ -25,8 +22,7 @@
 /* The header that tells the job's topic from an earlier one of the same name. */
 #define RESULT_HEADER_PARTITION_ID "drmq-result-partition-id"
 #define RESULT_BYTES_MAX (UINT32_C(1) << 20)
-/* Marks the empty message that stands for a larger result. It is the first header and has no value, so that an older node,
- * such as a standby, finds no result instead of an empty one. */
+/* Marks the empty message that stands for a larger result. It is the first header and has no value. */
 #define RESULT_HEADER_TOO_LARGE "drmq-result-too-large"
 #define RESULT_TOO_LARGE_TEXT "its result was too large to be stored (the limit is 1M)"
 /* Also the retention of the topic. */
@@ -34,9 +30,9 @@
 
 /* The status of a job that is gone because its time to live has ended. */
 #define RESULT_STATUS_EXPIRED "expired"
-/* The header of a schedule that gives its messages a time to live. Older nodes reject the name as reserved. */
+/* The header of a schedule that gives its messages a time to live. */
 #define SCHEDULE_HEADER_TTL "drmq-schedule-ttl-ms"
-/* In a request, "yes" or "no" sets a schedule's no_overlap. It is not stored, and older nodes reject it too. */
+/* In a request, "yes" or "no" sets a schedule's no_overlap. It is not stored. */
 #define SCHEDULE_HEADER_NO_OVERLAP "drmq-schedule-no-overlap"
 /* Of the delays and times to live in steps and schedules. */
 #define JOB_DELAY_MS_MAX (INT64_C(100) * 365 * 24 * 60 * 60 * 1000)

@@ -65,7 +65,7 @@ int parse_address(const char *s, uint16_t default_port, struct address *ret);
 bool address_is_any(const struct address *a);
 
 /* Returns @s without a leading "tcp://". parse_address() rejects that prefix, so that it never gets
- * into an address that is stored in the cluster or sent to an older node or client. */
+ * into an address that is stored in the cluster. */
 const char *address_skip_scheme(const char *s);
 
 #define TLS_SCHEME "tls://"

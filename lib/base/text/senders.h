@@ -10,8 +10,7 @@
 #define SENDER_NAME_MAX 128u
 #define SENDER_TEXT_SIZE (2 + 2 * SENDER_NAME_MAX)
 /* In place of a list: the request's tokens stand for rows of an outbox, which any login may repeat. No user has this
- * name, because it is not UTF-8. Nodes below the feature level reject it. */
-#define SENDERS_OF_ROWS_LEVEL 13u
+ * name, because it is not UTF-8. */
 #define SENDERS_OF_ROWS "uff"
 
 struct senders {

@@ -5,9 +5,6 @@
 
 #include "log/segments/segment.h"
 
-/* A new journal has stamps (log/journal/stamp.h). */
-#define FEATURE_LEVEL_JOURNAL_STAMPS 10u
-
 #define JOURNAL_FILE_NAME "journal"
 #define JOURNAL_BLOCK_BYTES ((size_t) IO_SECTOR_BYTES_MAX)
 /* The ring follows two copies of the file header. */

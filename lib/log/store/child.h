@@ -27,7 +27,7 @@ struct child_order {
         int (*next_entry)(void *userdata, struct entry *ret);
         void *userdata;
         bool may_lose;  /* record missing and corrupt batches as lost ranges instead of failing */
-        bool has_slots; /* the cluster has FEATURE_LEVEL_STRETCHES */
+        bool has_slots; /* the cluster has feature level 14 */
 };
 
 /* Fills the empty directory @dir, and syncs it. It changes no reference counts, so it may run in a job. Blocks.

@@ -17,9 +17,6 @@
 
 #include "log/store/pack.h"
 
-/* Packs have slots, and the manifest has version 3. */
-#define FEATURE_LEVEL_STRETCHES 14u
-
 enum grouping_kind {
         GROUPING_STREAM,
         GROUPING_QUEUE, /* or a companion of one */

@@ -35,7 +35,7 @@ struct store_adoption;
  * more than @n_max. A segment without live messages gets no pack.
  * @next: from store_copy(); the steps update it after each segment. Borrowed, as is @rules
  * @may_lose: record corrupt batches as lost ranges instead of failing
- * @has_slots: the cluster has FEATURE_LEVEL_STRETCHES
+ * @has_slots: the cluster has feature level 14
  * Return: 0; -ENOMEM. */
 int store_adoption_new(struct shard_log *l,
                        uint64_t to_index,
@@ -61,7 +61,7 @@ struct store_rewrite_order {
         /* One pack, or whole stretches of at most STORE_REWRITE_PACKS_MAX packs. None is PACK_UNREADABLE. */
         size_t at, n_packs;
         const struct grouping_hints
-                *hints; /* NULL below FEATURE_LEVEL_STRETCHES: the result is one pack */
+                *hints;                  /* NULL below feature level 14: the result is one pack */
         const struct store_rules *rules; /* borrowed; NULL: nothing is deleted */
         uint64_t after_index;            /* leave out the batches of the entries up to this one */
         bool may_lose; /* record a corrupt batch as a lost range instead of failing with -EBADMSG */

@@ -26,17 +26,6 @@
 #include "base/map.h"
 #include "state/cluster/acls.h"
 
-/* Users, rules and tokens are logged. */
-#define FEATURE_LEVEL_ACCESS 7u
-/* A verifier may be a credential for each hash. */
-#define FEATURE_LEVEL_CREDENTIALS 8u
-/* A token may be limited to one right on one topic. */
-#define FEATURE_LEVEL_LIMITED_TOKENS 8u
-/* A token may be an access key. */
-#define FEATURE_LEVEL_ACCESS_KEYS 9u
-/* A user, and the owner of a schedule or a redrive policy, may be an outside user. */
-#define FEATURE_LEVEL_OUTSIDE_USERS 10u
-
 /* The limit for the names of the groups of an outside user (outside.h), each with a newline. */
 #define OIDC_GROUPS_BYTES_MAX 9216u
 
@@ -80,7 +69,7 @@ enum access_role {
 enum access_resource {
         RESOURCE_TOPIC = 0,
         RESOURCE_GROUP = 1,
-        RESOURCE_TRANSACTION = 2, /* a transactional id; needs FEATURE_LEVEL_TRANSACTIONS */
+        RESOURCE_TRANSACTION = 2, /* a transactional id; needs feature level 8 */
         _RESOURCE_MAX,
 };
 

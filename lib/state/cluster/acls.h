@@ -12,7 +12,6 @@
 #include "base/bytes.h"
 #include "base/map.h"
 
-#define FEATURE_LEVEL_ACLS 9u
 #define ACL_TEXT_MAX 512u
 /* The ACLs fit into one response together with the rules. */
 #define ACLS_BYTES_MAX (4u << 20)

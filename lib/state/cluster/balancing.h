@@ -5,7 +5,7 @@
  * The operator's instructions to the balancer, which shard 0 records: whether it is paused, and the node
  * to which each shard's leadership is pinned. They are stored in struct cluster and struct cluster_shard.
  * A pin ends when its node stops being the shard's preferred leader. ADMIN_BALANCING needs
- * FEATURE_LEVEL_BALANCER; it holds a shard number and a flag, which for shard 0 means "paused".
+ * feature level 7; it holds a shard number and a flag, which for shard 0 means "paused".
  */
 
 #include "base/bytes.h"

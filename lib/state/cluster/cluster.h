@@ -20,6 +20,7 @@
  */
 
 #include "base/bytes.h"
+#include "base/feature-level.h"
 #include "base/map.h"
 #include "base/time.h"
 #include "state/cluster/placement.h"
@@ -35,59 +36,6 @@
 #define CLUSTER_LAG_USEC_MAX (5 * USEC_PER_SEC)
 /* The highest number that a shard can have. */
 #define SHARD_NUMBER_MAX 4095u
-/* From this one on zeroes may follow the footer of a closed segment for a while. */
-#define FEATURE_LEVEL_ZEROES 2u
-/* What every cluster can do from its birth on. */
-#define FEATURE_LEVEL_MIN 1u
-#define FEATURE_LEVEL_MAX 14u
-/* Consumer groups are logged. */
-#define FEATURE_LEVEL_GROUPS 2u
-/* Settings of the cluster are logged. */
-#define FEATURE_LEVEL_SETTINGS 3u
-/* What clients have asked for is logged with its number, and carried out once. */
-#define FEATURE_LEVEL_CALLS 4u
-/* Long appends travel in parts. */
-#define FEATURE_LEVEL_PARTS 5u
-/* The idempotency keys of produce requests are logged. */
-#define FEATURE_LEVEL_KEYS 6u
-/* A shard keeps its delayed messages in one index for all groups (state/groups/dispatch/delays.h). */
-#define FEATURE_LEVEL_DELAYS 6u
-/* Leases can be held without a member. */
-#define FEATURE_LEVEL_HOLDS 6u
-/* Ordered groups are logged. */
-#define FEATURE_LEVEL_ORDERED 6u
-/* From this one on, the scrubber saves its progress in the data directory. */
-#define FEATURE_LEVEL_SCRUB 6u
-/* Node labels and shard classes are logged (state/cluster/placement.h). */
-#define FEATURE_LEVEL_PLACEMENT 7u
-/* Links between nodes that have a secret must be encrypted. */
-#define FEATURE_LEVEL_ENCRYPTION 7u
-/* The balancer runs, and its pause and pins are logged (state/cluster/balancing.h). */
-#define FEATURE_LEVEL_BALANCER 7u
-/* Committed offsets have Kafka's fields (state/groups/positions/position-metadata.h), and the details of a Kafka member
- * have a host, an assignor and a pattern. */
-#define FEATURE_LEVEL_KAFKA_GROUPS 8u
-/* A produce entry can commit an offset, for the dead letter of an ordered group. */
-#define FEATURE_LEVEL_REJECT 8u
-/* Timers follow a wall clock that was set back (state/groups/timer-clock.h). */
-#define FEATURE_LEVEL_TIMER_CLOCK 8u
-/* GROUP_OP_INDEX_PRIORITIES, GROUP_OP_ADMIT and GROUP_OP_EXPIRE_READY. */
-#define FEATURE_LEVEL_PRIORITIES 8u
-/* Topics have Kafka configs, limits for their messages, and compaction lags. */
-#define FEATURE_LEVEL_TOPIC_CONFIGS 8u
-/* Lease groups may have dots in their names and flags (state/groups/group.h), and group configs are logged
- * (state/groups/settings/group-config.h). */
-#define FEATURE_LEVEL_SHARE_GROUPS 8u
-/* Lease groups have stored settings and limits (state/groups/settings/group-limits.h). */
-#define FEATURE_LEVEL_GROUP_LIMITS 8u
-/* The reasons of failed attempts are logged (state/groups/leases/failures.h). */
-#define FEATURE_LEVEL_FAILURES 8u
-/* Messages can have de-duplication ids, and the limits for keys are logged (state/topics/keys.h). */
-#define FEATURE_LEVEL_IDS 8u
-/* A message can be acknowledged after its lease has ended (OUTCOME_DELETE). */
-#define FEATURE_LEVEL_LATE_ACK 8u
-/* A node may use its commit journal. */
-#define FEATURE_LEVEL_JOURNAL 9u
 #define SETTING_KEY_MAX 100u
 #define SETTING_VALUE_MAX 100u
 #define CLUSTER_SETTINGS_MAX 1000u

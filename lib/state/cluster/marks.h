@@ -6,8 +6,6 @@
 #include "base/macro.h"
 #include "state/cluster/review.h"
 
-#define FEATURE_LEVEL_MARKS 11u
-
 /* The time of the last restore, recovery or salvage, in milliseconds since 1970. */
 #define RESTORED_KEY "cluster.restored"
 /* It is followed by the id of a key that a rotation has replaced. The value is the kind of that key. */

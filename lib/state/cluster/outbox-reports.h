@@ -5,7 +5,6 @@
 
 #include "state/operation.h"
 
-#define FEATURE_LEVEL_OUTBOX_REPORTS 13u
 #define ADMIN_OUTBOX_REPORT 41
 
 #define OUTBOXES_MAX 256u

@@ -9,8 +9,6 @@
 
 #include "base/macro.h"
 
-/* There may be several issuers, and the names of their users need not be ASCII. */
-#define FEATURE_LEVEL_ISSUERS 11u
 #define ISSUERS_MAX 4u
 
 /* The name of the issuer's section, which with a colon is also the prefix of its users. */

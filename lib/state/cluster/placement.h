@@ -5,7 +5,7 @@
  * The inputs of replica placement that shard 0 records: the labels (rack and roles) of each node and
  * the class of each shard. They are stored in struct cluster_node and struct cluster_shard. They have
  * their own operations and checkpoint section, so cluster_write_node() and cluster_write_shard() leave
- * them unchanged. Both operations need FEATURE_LEVEL_PLACEMENT.
+ * them unchanged. Both operations need feature level 7.
  */
 
 #include "base/bytes.h"

@@ -2,6 +2,7 @@
 #include "state/cluster/review.h"
 
 #include "state/state.h"
+#include "state/old-levels.h"
 
 static const struct {
         const char *value, *text;

@@ -17,8 +17,6 @@
 #include "base/map.h"
 #include "state/cluster/placement.h"
 
-#define FEATURE_LEVEL_SPLITS 10u
-
 /* In topic.with_id: all partitions of both topics stay together, not only those with the same number. */
 #define TIE_WHOLE (UINT64_C(1) << 62)
 

@@ -4,12 +4,10 @@
 /*
  * The replicas that clients have requested for partitions. Shard 0 stores a target until the partition's shard has
  * those replicas; the balancer gets it there, and removes the targets of deleted partitions. ADMIN_TARGET needs
- * FEATURE_LEVEL_TARGETS, and drmq-log(5) specifies it.
+ * feature level 10, and drmq-log(5) specifies it.
  */
 
 #include "state/cluster/cluster.h"
-
-#define FEATURE_LEVEL_TARGETS 10u
 
 struct state;
 

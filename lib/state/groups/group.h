@@ -56,7 +56,7 @@
  *     share     like join, for a share consumer: see enum group_flag
  *     decide    group id: it takes GROUP_DECIDES_RESULTS from the other groups of its partition
  * ENTRY_PRODUCE may hold the same operations, as the value of the one record of a batch of partition id 0
- * (PARTITION_OUTCOMES). Positions there need FEATURE_LEVEL_REJECT.
+ * (PARTITION_OUTCOMES). Positions there need feature level 8.
  */
 
 #include "base/bytes.h"
@@ -150,7 +150,7 @@ enum group_op {
         GROUP_OP_BIND = 118,
 };
 
-/* These are set only by operations that need FEATURE_LEVEL_SHARE_GROUPS. */
+/* These are set only by operations that need feature level 8. */
 enum group_flag {
         /* A Kafka client created the group, and could not see that the breaker has paused it. Or its workers run
          * tasks, which must not stop each other. */
@@ -203,7 +203,6 @@ enum group_outcome {
 };
 /* Added to OUTCOME_ACK or OUTCOME_DELETE in the log, if group_settle.counts_for_batches is set. */
 #define OUTCOME_FOR_BATCHES 64u
-#define FEATURE_LEVEL_BATCH_ACKS 12u
 
 enum group_change {
         GROUP_CHANGE_PAUSE = 0,

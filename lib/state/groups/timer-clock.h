@@ -22,7 +22,7 @@ struct state;
 int64_t timer_clock_at(const struct state *s, int64_t append_ms);
 /* Returns the timer clock of the last entry that was applied. */
 int64_t timer_clock_ms(const struct state *s);
-/* Needs FEATURE_LEVEL_TIMER_CLOCK. */
+/* Needs feature level 8. */
 void timer_clock_write(struct byte_writer *w, uint64_t lead_ms);
 
 /* For the rest of lib/state. Those with a result return 0 or -EBADMSG. */

@@ -8,7 +8,7 @@
  *
  *     CLUSTER/SHARD/TERM-ID.pack        an object
  *     CLUSTER/SHARD/catalog-NUMBER      a published checkpoint (catalog/catalog.h)
- *     CLUSTER/SHARD/checkpoint-INDEX    the same, below FEATURE_LEVEL_CATALOG
+ *     CLUSTER/SHARD/checkpoint-INDEX    the same, below feature level 9
  *     CLUSTER/SHARD/writer-...          a claim (struct cold_claim), or a record of a conflict
  *
  * CLUSTER is the id of the cluster that wrote the key, so a restored cluster still finds the old objects.
@@ -32,12 +32,6 @@
 
 #include "base/map.h"
 #include "log/store/pack.h"
-
-#define FEATURE_LEVEL_COLD 8u
-/* Catalogs have generations, and COLD_OP_LINK and COLD_OP_ADVANCE exist. */
-#define FEATURE_LEVEL_CATALOG 9u
-/* COLD_OP_FLUSH and COLD_OP_FLUSHED exist. */
-#define FEATURE_LEVEL_FLUSHES 12u
 
 /* The catalog is part of every checkpoint. The same limit applies to the objects that are garbage. */
 #define COLD_EXTENTS_MAX 250000u
@@ -65,7 +59,7 @@ enum cold_op {
         COLD_OP_FLUSH = 140,
         COLD_OP_FLUSHED = 141,
 };
-/* COLD_OP_LINK of a shared object, which is decoded as that. It needs FEATURE_LEVEL_SPLITS. */
+/* COLD_OP_LINK of a shared object, which is decoded as that. It needs feature level 10. */
 #define COLD_OP_LINK_SHARED 12u
 
 /* With the shard's number, this makes the key of an object. */

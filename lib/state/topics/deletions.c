@@ -2,6 +2,7 @@
 #include "state/topics/deletions.h"
 
 #include "state/state.h"
+#include "state/old-levels.h"
 
 /* It is part of the checkpoint's format. */
 static unsigned name_slot(const char *name) {

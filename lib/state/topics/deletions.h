@@ -5,13 +5,12 @@
  * When topics were last deleted. A Kafka producer knows a topic by its name, and continues its sequence numbers if the
  * topic is created again. Names share a fixed number of slots, so a time may be that of another topic.
  *
- * Times from before FEATURE_LEVEL_DELETIONS are in no checkpoint. Replicas may therefore differ, and applying an entry must
+ * Times from before feature level 14 are in no checkpoint. Replicas may therefore differ, and applying an entry must
  * not depend on them. The checkpoint section has the time of each slot, or 0.
  */
 
 #include "base/bytes.h"
 
-#define FEATURE_LEVEL_DELETIONS 14u
 #define DELETION_SLOTS 256u
 
 struct state;

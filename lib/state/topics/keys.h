@@ -28,14 +28,9 @@
 #include "base/map.h"
 #include "state/topics/key-shares.h"
 
-/* Keys have owners, and a request can have many ids. */
-#define FEATURE_LEVEL_KEY_OWNERS 9u
 /* The owner of keys from earlier levels, and that of mirrors and of clients that are not users. */
 #define KEY_OWNER_UNKNOWN 0u
 #define KEY_OWNER_SHARED 1u
-/* A flag in the owner of idempotency keys, which clients invent for each request, and of ids with KEY_AUTO_PREFIX.
- * They have a window of their own, so that they do not evict the ids that applications have chosen. */
-#define FEATURE_LEVEL_REQUEST_KEYS 10u
 #define KEY_OWNER_REQUESTS (UINT64_C(1) << 40)
 #define KEY_AUTO_PREFIX "drmq-auto-"
 

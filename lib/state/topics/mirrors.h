@@ -19,7 +19,7 @@
  *     start       the new first offset
  *     position    group, offset, metadata
  *     group       group, offset, is share u8, number of finished ranges, for each its first offset and its end
- * These need FEATURE_LEVEL_STANDBY:
+ * These need feature level 9:
  *     progress    as group, then the progress (state/groups/positions/group-progress.h) with its length
  *     key         offset plus 1 (0: no result), time, hash (16 bytes), fingerprint (8 bytes), partition count
  *     time        offset, time: see state/topics/source-times.h
@@ -27,8 +27,6 @@
 
 #include "base/bytes.h"
 
-#define FEATURE_LEVEL_MIRRORS 8u
-#define FEATURE_LEVEL_STANDBY 9u
 #define MIRROR_NAME_MAX 255u
 #define MIRROR_ERROR_MAX 1024u
 #define MIRROR_DONE_RANGES_MAX 4096u

@@ -9,6 +9,7 @@
 #include "state/operation.h"
 #include "state/topics/topic-configs.h"
 #include "state/groups/jobs/replacements.h"
+#include "state/old-levels.h"
 
 #define MARK_DISTANCE_BYTES (UINT64_C(64) << 10)
 

@@ -8,7 +8,7 @@
  * only on state_batch_fate().
  *
  *  I1  Nothing here is stored before the first ADMIN_POLICY operation in the shard's log, which requires
- *      FEATURE_LEVEL_POLICIES.
+ *      feature level 6.
  *  I2  A deleted message never comes back: first offsets and dead ranges only grow. The expiry horizon
  *      moves back only for a new batch that would be below it, so that a leader whose clock was once far
  *      ahead cannot delete the messages that are sent afterwards.
@@ -37,11 +37,6 @@
 #include "base/list.h"
 #include "state/groups/positions/backlog.h"
 #include "state/topics/horizons.h"
-
-/* Topics have settings, and deletions per partition are logged. */
-#define FEATURE_LEVEL_POLICIES 6u
-/* POLICY_OP_FINISHED and GROUP_OP_UNMARK. */
-#define FEATURE_LEVEL_FINISHED 11u
 
 #define RETENTION_FOREVER ((uint64_t) INT64_MAX)
 #define TOMBSTONE_RETENTION_MS_DEFAULT (UINT64_C(24) * 60 * 60 * 1000)
@@ -104,7 +99,7 @@ enum policy_setting {
         _POLICY_SETTING_MAX,
 };
 
-/* The settings from this one on need FEATURE_LEVEL_TOPIC_CONFIGS. */
+/* The settings from this one on need feature level 8. */
 #define POLICY_FIRST_EXTENDED POLICY_MIN_LAG_MS
 
 struct policy {

@@ -16,10 +16,6 @@
 #include "base/list.h"
 #include "base/map.h"
 
-#define FEATURE_LEVEL_SCHEDULES 8u
-#define FEATURE_LEVEL_SCHEDULE_REPLACE 9u
-#define FEATURE_LEVEL_SCHEDULE_TTL 11u
-#define FEATURE_LEVEL_NO_OVERLAP 13u
 #define GROUP_OP_SCHEDULE_SKIPS 194
 
 #define SCHEDULES_MAX 50000u

@@ -61,7 +61,7 @@ struct policy topic_enforced_policy(const struct topic *t);
 void topic_compare_configs(struct topic *t);
 
 /* The checkpoint section, which drmq-log(5) describes. It also has the settings that need
- * FEATURE_LEVEL_TOPIC_CONFIGS. */
+ * feature level 8. */
 bool topic_configs_are_used(const struct state *s);
 void topic_configs_encode(const struct state *s, struct byte_writer *w);
 int topic_configs_decode(struct state *s, struct byte_reader *b);

@@ -38,9 +38,6 @@
 #include "base/list.h"
 #include "base/map.h"
 
-#define FEATURE_LEVEL_TRANSACTIONS 8u
-#define FEATURE_LEVEL_TRANSACTION_DELAYS 11u
-
 #define TRANSACTION_SLOTS 64u
 #define TRANSACTION_ID_MAX 1024u
 #define TRANSACTION_ID_RULE "use 1 to 1024 bytes"

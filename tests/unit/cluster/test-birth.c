@@ -265,7 +265,7 @@ static void put_other_cluster(struct fixture *f, unsigned i) {
         struct birth_record record = {
                 .cluster_id = { (uint8_t) (i + 1) },
                 .time_ms = 1,
-                .feature_level = FEATURE_LEVEL_MIN,
+                .feature_level = FEATURE_LEVEL_FLOOR,
                 .n_members = 1,
         };
         struct io *io = sim_disk_io(f->servers[i].disk);

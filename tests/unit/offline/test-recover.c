@@ -22,7 +22,7 @@ static struct sim_disk *make_disk(uint64_t seed, struct node_identity *ret) {
         struct birth_record record = {
                 .cluster_id = { 1, 2, 3 },
                 .time_ms = 1000,
-                .feature_level = FEATURE_LEVEL_MIN,
+                .feature_level = FEATURE_LEVEL_FLOOR,
                 .n_members = 3,
         };
         struct sim_disk *disk;

@@ -418,7 +418,7 @@ static void prepare(struct lies *s) {
         struct birth_record record = {
                 .cluster_id = { 1, 2, 3 },
                 .time_ms = 1000,
-                .feature_level = FEATURE_LEVEL_MIN,
+                .feature_level = FEATURE_LEVEL_FLOOR,
                 .n_members = 1 + N_LIARS,
         };
         struct datadir *d;

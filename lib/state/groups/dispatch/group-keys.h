@@ -39,8 +39,6 @@
 
 #include "state/groups/group.h"
 
-#define FEATURE_LEVEL_PARKING 9u
-#define FEATURE_LEVEL_COUNT_RUNNING 13u
 #define GROUP_OP_COUNT_RUNNING 197
 #define KEY_HASH_NONE UINT64_C(0)
 /* A key queues this many messages of a level, in addition to its limit. All replicas must agree on it. */
@@ -66,7 +64,7 @@ void group_write_admit(struct byte_writer *w,
                        uint64_t first,
                        const uint64_t *hashes,
                        size_t n);
-/* These two need FEATURE_LEVEL_PARKING. */
+/* These two need feature level 9. */
 void group_write_admit_runs(struct byte_writer *w,
                             const struct group *g,
                             uint64_t first,

@@ -4,7 +4,7 @@
 /*
  * The priorities of a partition's messages, stored once for all of its groups. A batch has one level, from 0
  * to PRIORITY_LEVELS - 1, and a higher byte in its slice counts as the highest level. A shard looks at that
- * byte only after a GROUP_OP_INDEX_PRIORITIES, which needs FEATURE_LEVEL_PRIORITIES.
+ * byte only after a GROUP_OP_INDEX_PRIORITIES, which needs feature level 8.
  *
  *  I1  An offset is in at most one set, and none is below the partition's first offset.
  *  I2  A partition has a struct priorities only while one of its sets has an offset.

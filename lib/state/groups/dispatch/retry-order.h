@@ -19,7 +19,6 @@
 
 #include "state/groups/group.h"
 
-#define FEATURE_LEVEL_RETRY_ORDER 11u
 /* A few failures in a row therefore do not change the order of a queue. */
 #define RETRY_LEAD_MAX 3u
 

@@ -25,7 +25,6 @@
 #define GROUP_OP_HISTORY 126
 #define GROUP_OP_RUN_REPORTS 127
 #define GROUP_OP_HISTORY_SHARES 196
-#define FEATURE_LEVEL_HISTORY_SHARES 13u
 #define HISTORY_BYTES_DEFAULT (UINT64_C(16) << 20)
 #define HISTORY_REPORTS_MAX 4096u
 /* A stamp is a time in milliseconds, followed by this many bits. */

@@ -25,8 +25,6 @@
 #include "base/bytes.h"
 #include "base/packed-map.h"
 
-#define FEATURE_LEVEL_JOB_IDS 11u
-#define FEATURE_LEVEL_JOB_RULES 12u
 #define GROUP_OP_JOB_RECORDS 69
 #define GROUP_OP_JOB_LINK 70
 #define GROUP_OP_JOB_KEPT 71

@@ -7,8 +7,6 @@
 
 #include "state/operation.h"
 
-#define FEATURE_LEVEL_PROGRESS 11u
-
 /* GROUP_OP_PROGRESS for the message @q->first. @text has 1 to PROGRESS_BYTES_MAX bytes and no NUL. */
 void job_progress_write(struct byte_writer *w,
                         const struct group_settle *q,

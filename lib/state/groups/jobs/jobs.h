@@ -17,12 +17,12 @@
  *  I5  From the shard's first GROUP_OP_CANCEL_FINAL on, a job that is cancelled during a lease becomes no dead letter.
  *      That operation is otherwise the same as cancel. An empty checkpoint section records it.
  *
- * The operations (state/groups/group.h) need FEATURE_LEVEL_JOBS:
+ * The operations (state/groups/group.h) need feature level 8:
  *     cancel    partition id, offset
  *     run       group id, offset
  *     discard   partition id of a dead-letter topic, offset
  *     retried   group id, offset of an envelope for that group (batch/envelope.h)
- *     unmark    group id, offset: finished jobs from there on lose their early marks; needs FEATURE_LEVEL_FINISHED
+ *     unmark    group id, offset: finished jobs from there on lose their early marks; needs feature level 11
  * Checkpoint section: the number of sets, and for each: partition id, kind (enum job_mark), group id or 0, and
  * its offsets as runs from 0 (state/groups/offsets.h).
  */
@@ -30,8 +30,6 @@
 #include "base/bytes.h"
 #include "state/groups/offsets.h"
 
-#define FEATURE_LEVEL_JOBS 8u
-#define FEATURE_LEVEL_CANCEL_FINAL 13u
 #define GROUP_OP_CANCEL_FINAL 181
 #define JOB_MARKS_MAX UINT64_C(1000000)
 /* While a shard has fewer marks, deleted ranges keep theirs, so that their jobs are still shown as cancelled. */

@@ -17,7 +17,6 @@
 
 #include "state/groups/jobs/job-ids.h"
 
-#define FEATURE_LEVEL_REPLACE 12u
 #define GROUP_OP_REPLACE 122
 /* With this many marks on its shard, a topic that does not delete finished jobs accepts no replacement. */
 #define REPLACED_KEPT_MAX 250000u

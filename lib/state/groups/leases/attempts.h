@@ -18,7 +18,6 @@
 
 #include "state/groups/group.h"
 
-#define FEATURE_LEVEL_ATTEMPTS 11u
 /* A job is reported as unknown once this many of its deliveries have not been attempts, and the last was declined. */
 #define DECLINES_REPORTED 8u
 

@@ -16,7 +16,6 @@
 
 #include "state/groups/group.h"
 
-#define FEATURE_LEVEL_RECEIVE 11u
 #define RECEIVE_MESSAGES_MAX 1000u
 
 static inline uint64_t receiver_holder(uint64_t id) {

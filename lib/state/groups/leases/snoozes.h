@@ -14,8 +14,6 @@
 
 #include "state/groups/group.h"
 
-#define FEATURE_LEVEL_SNOOZES 12u
-
 /* Takes NULL. */
 static inline bool waiting_is_snoozed(const struct waiting *w) {
         return w && w->is_declined && w->is_snoozed;

@@ -12,8 +12,6 @@
 
 #include "state/groups/group.h"
 
-#define FEATURE_LEVEL_STALLS 12u
-
 /* These numbers are logged. group.stalls has a bit for each. */
 enum group_stall {
         STALL_STEP_BYTES, /* these two: drmqd/core/service/steps/backlog.c */

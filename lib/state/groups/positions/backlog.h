@@ -12,7 +12,6 @@
 
 #include "state/groups/offsets.h"
 
-#define FEATURE_LEVEL_KEPT_EXPIRY 13u
 #define EXPIRING_RANGES_MAX 256u
 /* Of how many of the latest offsets it is known whether they ended before they expired. */
 #define EXPIRING_OFFSETS_MAX (UINT64_C(1) << 20)

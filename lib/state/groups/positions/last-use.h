@@ -17,8 +17,6 @@
 
 #include "state/operation.h"
 
-#define FEATURE_LEVEL_LAST_USE 11u
-
 enum use_op {
         USE_TRACK = 0,
         USE_RENEW = 1,

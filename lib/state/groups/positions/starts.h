@@ -14,8 +14,6 @@
 
 #include "state/state.h"
 
-#define FEATURE_LEVEL_STARTS 9u
-
 enum start_flag {
         START_BY_MEMBER = 1 << 0, /* of an ordered group, so a commit without a member is a reset */
         START_IS_COPY = 1 << 1,   /* from a checkpoint, a salvage or a mirror: I2 does not apply */

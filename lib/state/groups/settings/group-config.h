@@ -6,7 +6,7 @@
  * keeps them when it is deleted. Only the Kafka front end acts on them. The settings of
  * state/groups/settings/group-stored.h are stored in the same way, and override them.
  *
- * ADMIN_GROUP_CONFIG needs FEATURE_LEVEL_SHARE_GROUPS. It holds three strings: the group, the key and
+ * ADMIN_GROUP_CONFIG needs feature level 8. It holds three strings: the group, the key and
  * the value. An empty value deletes the config. Applying it does not validate the key or the value, so a
  * later version can add configs, and readers treat an invalid value as not set.
  */

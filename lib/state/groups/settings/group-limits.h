@@ -176,11 +176,11 @@ uint32_t group_rules_n_slots(const struct group_rules *r, enum slot_kind kind);
 /* Returns the time that an empty bucket takes to fill. The rules must have a rate. */
 uint32_t group_rules_fill_ms(const struct group_rules *r);
 
-/* Needs FEATURE_LEVEL_GROUP_LIMITS. It also applies to partitions that the group joins later. */
+/* Needs feature level 8. It also applies to partitions that the group joins later. */
 void group_write_limits(struct byte_writer *w, const char *group, const struct group_rules *rules);
 /* Adds the group of a partition to the pool of its topic. It has no effect unless both exist. */
 void group_write_bind(struct byte_writer *w, const char *scope, uint64_t partition_id);
-/* Needs FEATURE_LEVEL_SLOTS. An older version has no effect on the number, and the same one can only lower it.
+/* Needs feature level 11. An older version has no effect on the number, and the same one can only lower it.
  * @wait_ms: the time until new slots of the rate are full */
 void group_write_slots(struct byte_writer *w,
                        const char *group,

@@ -24,8 +24,6 @@
 #include "base/bytes.h"
 #include "state/groups/settings/group-limits.h"
 
-#define FEATURE_LEVEL_SLOTS 11u
-
 struct group_config;
 struct state;
 

@@ -56,7 +56,6 @@ const struct group_config *stored_next_topic(const struct group_config *c);
 bool stored_has_topic(const struct state *s, const char *group, uint64_t id);
 void stored_write_topic(struct byte_writer *w, const char *group, uint64_t id, bool is_read);
 
-#define FEATURE_LEVEL_PAUSE_MARKS 12u
 #define WHOLE_GROUP UINT64_C(0)
 
 enum pause_mark {

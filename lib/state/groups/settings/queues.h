@@ -10,7 +10,7 @@
  *  I2  A group with rules has no breaker, and a failed message returns after the lease time.
  *  I3  With QUEUE_TRIES_UNLIMITED no message becomes a dead letter, not even a rejected one.
  *
- * Rules that are logged from FEATURE_LEVEL_EXACT_QUEUES on are "exact". They follow SQS in three more ways:
+ * Rules that are logged from feature level 9 on are "exact". They follow SQS in three more ways:
  *
  *  I4  A message whose lease has run out is ready, even after its last attempt. Its token can still hold or
  *      delete it. It becomes a dead letter only when it would be leased again.
@@ -18,7 +18,7 @@
  *  I6  In a FIFO queue, a member whose name begins with QUEUE_MEMBER_PREFIX gets the next messages of a key
  *      together with the first. Other members may work in parallel, so they get one at a time.
  *
- * From FEATURE_LEVEL_PROMPT_QUEUES on, the rules of a FIFO queue are also "prompt":
+ * From feature level 10 on, the rules of a FIFO queue are also "prompt":
  *
  *  I7  A message waits only for the earlier ones of its key. If it is returned, it can be leased again while later
  *      ones are still leased.
@@ -31,9 +31,6 @@
 #include "base/bytes.h"
 #include "base/queue-config.h"
 
-#define FEATURE_LEVEL_QUEUES 8u
-#define FEATURE_LEVEL_EXACT_QUEUES 9u
-#define FEATURE_LEVEL_PROMPT_QUEUES 10u
 #define QUEUE_TRIES_UNLIMITED UINT32_MAX
 
 struct state;
