@@ -5,4 +5,4 @@
  * cluster that is below it. */
 #define FEATURE_LEVEL_FLOOR 14u
 /* The highest level that this version offers. */
-#define FEATURE_LEVEL_MAX 14u
+#define FEATURE_LEVEL_MAX 15u

@@ -87,14 +87,14 @@ restart() { # NODE [OPTION]...
         rm -rf "${cluster:?}"/[0-9]*
         cluster_start 3
         drmqctl topics create "$topic"
-        cluster_until 20 has_level 14
+        cluster_until 20 has_level 15
         send_timed
         : >"$cluster/gaps"
         for node in 1 2 3; do
-                has_level 14
-                CLUSTER_DRMQD=$later restart "$node" --peers "$(cluster_peers_of "$node")" --plant later-level --set cluster.feature_level=15
+                has_level 15
+                CLUSTER_DRMQD=$later restart "$node" --peers "$(cluster_peers_of "$node")" --plant later-level --set cluster.feature_level=16
         done
-        cluster_until 20 has_level 15
+        cluster_until 20 has_level 16
         settle
         waits_are_short
 
@@ -102,8 +102,8 @@ restart() { # NODE [OPTION]...
         cluster_kill 1 TERM
         cluster_node_start 1 --peers "$(cluster_peers_of 1)"
         cluster_until 20 has_gone 1
-        grep -q 'feature level 15' "$cluster/1/log"
-        CLUSTER_DRMQD=$later cluster_node_start 1 --peers "$(cluster_peers_of 1)" --plant later-level --set cluster.feature_level=15
+        grep -q 'feature level 16' "$cluster/1/log"
+        CLUSTER_DRMQD=$later cluster_node_start 1 --peers "$(cluster_peers_of 1)" --plant later-level --set cluster.feature_level=16
         cluster_wait_healthy
 }
 has_gone() { ! cluster_is_up "$1"; }
