@@ -34,9 +34,9 @@ struct companion {
                 COMPANION_ORPHANED, /* it is deleted once its work for other queues is done */
         } on_delete;                /* of the origin. Only a kept one may have .split. */
         enum {
-                READERS_OF_ORIGIN, /* every deny on the origin applies */
-                READERS_OF_GROUP, /* who must also be able to read the origin; only its denies of reading apply */
-                READERS_MIRRORS, /* readers of the origin only see that it exists; every deny applies */
+                READERS_OF_ORIGIN,
+                READERS_OF_GROUP, /* who must also be able to read the origin */
+                READERS_MIRRORS,  /* readers of the origin only see that it exists */
         } readers;
         bool is_copied; /* by the mirror and restore-topic; an export has its settings */
         bool is_listed; /* without --all */

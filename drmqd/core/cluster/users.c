@@ -170,7 +170,9 @@ static enum drmq_error validate_limit(const struct change *c) {
         const Drmq__Proto__AccessChangeRequest *q = c->q;
         struct grants grants = user_grants(c->user);
 
-        grants_add_acls(&grants, &c->state->acls, (struct acl_client){ .user = c->user->name });
+        grants_add_acls(&grants,
+                        broker_metadata_state(c->broker),
+                        (struct acl_client){ .user = c->user->name });
 
         if (!access_limit_is_valid(q->token_topic, q->token_right))
                 return reject(

@@ -9,6 +9,7 @@
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"
 #include "drmqd/core/conn/issuer.h"
+#include "drmqd/core/node/route.h"
 
 struct owner owner_of(const struct principal *p, const char *groups) {
         if (p->expires_ms != 0)
@@ -102,7 +103,7 @@ struct grants owner_grants(const struct broker *b, struct owner o) {
                 return all;
 
         issuer_set_groups(b, &client, o.groups);
-        grants_add_acls(&g, acls, client);
+        grants_add_acls(&g, broker_metadata_state(b), client);
         return g;
 }
 

@@ -16,6 +16,7 @@
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"
 #include "drmqd/core/conn/issuer.h"
+#include "drmqd/core/node/route.h"
 #include "state/groups/dead-letter.h"
 
 /* An outside user needs no record. Without one, its id is a hash of its name with this bit, which no record has. */
@@ -271,10 +272,13 @@ grants_of(enum access_role role, unsigned rights, const struct access_user *u) {
                                 .user = u };
 }
 
-void grants_add_acls(struct grants *g, const struct acls *acls, struct acl_client client) {
+void grants_add_acls(struct grants *g, const struct state *metadata, struct acl_client client) {
+        const struct acls *acls = &metadata->access.acls;
+
         if (!g->is_admitted || (g->user ? g->user->role : g->role) == ROLE_ADMIN)
                 return;
         g->client = client;
+        g->metadata = metadata;
         if (acls->entries.n_nodes == 0)
                 return;
         g->acls = acls;
@@ -439,7 +443,7 @@ struct grants conn_grants(struct conn *c) {
                 client.user = TAKE_PTR(client.subject);
         }
         if (p->kind != PRINCIPAL_METRICS)
-                grants_add_acls(&g, &state->acls, client);
+                grants_add_acls(&g, broker_metadata_state(c->broker), client);
         return g;
 }
 
@@ -497,12 +501,13 @@ unsigned rights_to_operations(unsigned rights) {
         return found;
 }
 
-static unsigned acl_rights(const struct grants *g,
-                           enum acl_permission permission,
-                           enum acl_resource resource,
-                           const char *name) {
+static unsigned filtered_acl_rights(const struct grants *g,
+                                    enum acl_permission permission,
+                                    enum acl_resource resource,
+                                    const char *name,
+                                    const struct pattern_filter *filter) {
         const unsigned found =
-                g->acls ? acls_match(g->acls, &g->client, permission, resource, name) : 0;
+                g->acls ? acls_match(g->acls, &g->client, permission, resource, name, filter) : 0;
         unsigned rights = 0;
 
         for (unsigned i = 0; found != 0 && i < _ACL_OPERATION_MAX; i++)
@@ -512,37 +517,81 @@ static unsigned acl_rights(const struct grants *g,
         return rights;
 }
 
+static unsigned acl_rights(const struct grants *g,
+                           enum acl_permission permission,
+                           enum acl_resource resource,
+                           const char *name) {
+        return filtered_acl_rights(g, permission, resource, name, /* filter= */ NULL);
+}
+
 bool grants_cluster_right(const struct grants *g, enum access_role role, unsigned right) {
         return (g->role >= role ||
                 (!g->limit && acl_rights(g, ACL_ALLOW, ACL_CLUSTER, ACL_CLUSTER_NAME) & right)) &&
                !(acl_rights(g, ACL_DENY, ACL_CLUSTER, ACL_CLUSTER_NAME) & right);
 }
 
-/* A deny on a topic or a group also covers its results and steps. Dead letters are copies of the messages of their origin, so a deny of
- * reading covers them. */
+/* I4. A deny on a group also covers its steps. */
 unsigned grants_denied(const struct grants *g, enum acl_resource type, const char *name) {
-        unsigned denied = 0, inherited = UINT_MAX;
+        char group[TOPIC_NAME_MAX + 1];
+        unsigned denied = 0;
 
         while (name && g->acls) {
                 const struct companion *c;
 
-                denied |= acl_rights(g, ACL_DENY, type, name) & inherited;
+                denied |= acl_rights(g, ACL_DENY, type, name);
                 if (type != ACL_TOPIC) {
                         name = type == ACL_GROUP ? step_origin(name) : NULL;
                         continue;
                 }
-                c = companion_of(name, &name, /* group= */ NULL);
+                c = companion_of(name, &name, group);
                 if (!c)
                         break;
                 if (c->readers == READERS_OF_GROUP)
-                        inherited = RIGHT_READ;
+                        denied |= grants_denied(g, ACL_GROUP, group);
         }
         return denied;
 }
 
-/* Combines @rights with the rules and ACLs for this name. */
-static unsigned
-combine(const struct grants *g, unsigned rights, enum access_resource resource, const char *name) {
+/* Partition ids are given in ascending order. */
+bool dead_letters_are_orphaned(const struct state *metadata, const char *name) {
+        char group[TOPIC_NAME_MAX + 1];
+        const char *origin = dead_letter_split(name, group);
+        const struct topic *letters = origin && metadata ? state_topic(metadata, name) : NULL;
+        const struct topic *t = letters ? state_topic(metadata, origin) : NULL;
+
+        return letters && (!t || t->partitions[0]->id > letters->partitions[0]->id);
+}
+
+struct companion_filter {
+        struct pattern_filter filter;
+        const struct state *metadata;
+        const char *name;
+};
+
+/* I4. Only a pattern for all topics matches the empty name, which stands for an origin that is gone (I5). */
+static bool reaches_companion(const struct pattern_filter *filter, const char *pattern) {
+        const struct companion_filter *f =
+                CONTAINER_OF(filter, const struct companion_filter, filter);
+        const char *name = f->name, *origin;
+
+        for (const struct companion *c; (c = companion_of(name, &origin, /* group= */ NULL));) {
+                const char *prefix = c->readers == READERS_MIRRORS ? STEP_PREFIX : c->prefix;
+
+                if (strncmp(pattern, prefix, strlen(prefix)) == 0)
+                        return true;
+                name = dead_letters_are_orphaned(f->metadata, name) ? "" : origin;
+                if (!access_pattern_matches(pattern, name))
+                        return false;
+        }
+        return true;
+}
+
+/* Combines @rights with the rules and ACLs for this name that @filter accepts, and with all denies. */
+static unsigned combine_filtered(const struct grants *g,
+                                 unsigned rights,
+                                 enum access_resource resource,
+                                 const char *name,
+                                 const struct pattern_filter *filter) {
         static const struct {
                 enum acl_resource type;
                 unsigned manage;
@@ -553,11 +602,23 @@ combine(const struct grants *g, unsigned rights, enum access_resource resource, 
         };
 
         if (g->user)
-                rights |= expand(access_rule_rights(g->user, resource, name));
-        rights |= acl_rights(g, ACL_ALLOW, kinds[resource].type, name);
+                rights |= expand(access_rule_rights(g->user, resource, name, filter));
+        rights |= filtered_acl_rights(g, ACL_ALLOW, kinds[resource].type, name, filter);
         rights &= ~(grants_denied(g, kinds[resource].type, name) | RIGHT_MANAGE);
         return (rights & kinds[resource].manage) == kinds[resource].manage ? rights | RIGHT_MANAGE
                                                                            : rights;
+}
+
+static unsigned
+combine(const struct grants *g, unsigned rights, enum access_resource resource, const char *name) {
+        const struct companion_filter f = { { reaches_companion }, g->metadata, name };
+
+        return combine_filtered(g,
+                                rights,
+                                resource,
+                                name,
+                                resource == RESOURCE_TOPIC && companion_origin(name) ? &f.filter
+                                                                                     : NULL);
 }
 
 /* Steps hold jobs for any topic, and name the user whose rights they run with. Only a mirror reads or writes them.
@@ -575,7 +636,8 @@ static unsigned rights_on_steps(const struct grants *g, const char *name) {
 }
 
 bool grants_could_forge_steps(const struct grants *g, const char *name) {
-        return combine(g, g->role_rights, RESOURCE_TOPIC, name) & RIGHT_WRITE &&
+        return combine_filtered(g, g->role_rights, RESOURCE_TOPIC, name, /* filter= */ NULL) &
+                       RIGHT_WRITE &&
                !(grants_rights(g, RESOURCE_TOPIC, name) & RIGHT_WRITE);
 }
 
@@ -610,7 +672,7 @@ rights_without_limit(const struct grants *g, enum access_resource resource, cons
         if (g->role == ROLE_ADMIN)
                 return rights;
         c = resource == RESOURCE_TOPIC ? companion_of(name, &origin, group) : NULL;
-        if (c)
+        if (c && !dead_letters_are_orphaned(g->metadata, name))
                 rights |= expand(companion_rights(g, c, origin, group));
         if (resource == RESOURCE_GROUP && step_origin(name))
                 rights |= expand(combine(g, 0, resource, step_origin(name)) &
@@ -634,6 +696,7 @@ unsigned grants_rights(const struct grants *g, enum access_resource resource, co
         all = user_grants(g->user);
         all.acls = g->acls;
         all.client = g->client;
+        all.metadata = g->metadata;
         rights = rights_without_limit(&all, resource, name);
         return rights & expand(rights & g->limit->right);
 }

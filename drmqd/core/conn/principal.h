@@ -16,6 +16,9 @@
  *      has groups with fewer rights, only Kafka connections stay open, as they do in Kafka.
  *  I3  A deny ACL overrides every other source of rights. ACLs do not apply to administrators, who are
  *      Kafka's super users, or to the metrics token.
+ *  I4  A pattern gives a right on a companion (base/companions.h) only if it begins with the companion's
+ *      prefix, or gives that right on the origin too. Every deny on the origin or the group applies.
+ *  I5  Rights on a topic do not reach a dead-letter topic that is left from an earlier topic of that name.
  */
 
 #include "state/cluster/access.h"
@@ -61,6 +64,7 @@ struct grants {
         unsigned role_rights;    /* @rights before deny ACLs, any of which makes @rights 0 */
         const struct acls *acls; /* NULL: none apply */
         struct acl_client client;
+        const struct state *metadata; /* NULL: it is an administrator, or is not admitted */
 };
 
 void principal_set(struct principal *p,
@@ -89,7 +93,7 @@ struct grants conn_grants(struct conn *c);
 /* The rights of a login of @u with a password. NULL stands for an outside user without a record. */
 struct grants user_grants(const struct access_user *u);
 /* Applies the ACLs to @g. conn_grants() has done that. */
-void grants_add_acls(struct grants *g, const struct acls *acls, struct acl_client client);
+void grants_add_acls(struct grants *g, const struct state *metadata, struct acl_client client);
 /* Whether the client has @right on the cluster, through an ACL or by having at least @role. */
 bool grants_cluster_right(const struct grants *g, enum access_role role, unsigned right);
 /* The operations (bit N for enum acl_operation N) that a result of grants_rights() includes. */
@@ -120,6 +124,8 @@ unsigned grants_rights(const struct grants *g, enum access_resource resource, co
 /* The rights on a group, as a reader of @topic. They differ from grants_rights() only for the group that
  * sends dead letters back, which anyone may use who may write to their original topic. */
 unsigned grants_group_rights(const struct grants *g, const char *group, const char *topic);
+/* I5. Whether @name is a dead-letter topic whose origin is missing, or was created after it. */
+bool dead_letters_are_orphaned(const struct state *metadata, const char *name);
 /* The rights that deny ACLs take away. */
 unsigned grants_denied(const struct grants *g, enum acl_resource type, const char *name);
 /* Whether earlier releases let the client write to the topic of steps @name, and this one does not. */

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/companions.h"
 #include "base/queue-scope.h"
 #include "base/settings.h"
 #include "base/text/job-result.h"
@@ -116,7 +117,8 @@ static void need_partition(struct check *k, unsigned right, uint64_t id) {
                 return;
 
         rights = grants_rights(&k->grants, RESOURCE_TOPIC, tp->topic->name);
-        if (slot)
+        /* The rights on a companion also depend on which topics exist. */
+        if (slot && !companion_origin(tp->topic->name))
                 slot->rights = rights;
         if (!(rights & right)) {
                 deny(k, right, RESOURCE_TOPIC, tp->topic->name);

@@ -83,6 +83,14 @@ static void report_denial(const struct check *k, const char *operation, char *te
                                 p->name,
                                 what,
                                 groups_note);
+        else if (is_named && k->name && k->resource == RESOURCE_TOPIC &&
+                 dead_letters_are_orphaned(k->grants.metadata, k->name))
+                (void) snprintf(
+                        text,
+                        PERMIT_TEXT_MAX,
+                        "User %.64s may not %.160s. It is older than its topic, or that is deleted, so it needs a rule of its own. An administrator can remove it with drmqctl dlq purge",
+                        p->name,
+                        what);
         else if (k->grants.acls && !k->grants.limit && k->grants.client.user &&
                  (p->kind == PRINCIPAL_USER || k->conn->stream->certificate_subject))
                 (void) snprintf(

@@ -102,8 +102,10 @@ bool access_pattern_matches(const char *pattern, const char *name) {
         return pattern[strspn(pattern, "*")] == '\0';
 }
 
-unsigned
-access_rule_rights(const struct access_user *u, enum access_resource resource, const char *name) {
+unsigned access_rule_rights(const struct access_user *u,
+                            enum access_resource resource,
+                            const char *name,
+                            const struct pattern_filter *filter) {
         const struct access_rule *rule = access_find_rule(u, resource, name);
         const size_t length = strnlen(name, ACCESS_PATTERN_MAX);
         unsigned rights = rule ? rule->rights : 0;
@@ -117,7 +119,8 @@ access_rule_rights(const struct access_user *u, enum access_resource resource, c
                         rule = CONTAINER_OF(n, struct access_rule, by_pattern);
                         if (strncmp(rule->pattern, start, i + 1) != 0)
                                 break;
-                        if (access_pattern_matches(rule->pattern + i, name + i))
+                        if (access_pattern_matches(rule->pattern + i, name + i) &&
+                            (!filter || filter->accepts(filter, rule->pattern)))
                                 rights |= rule->rights;
                 }
                 start[i] = name[i];

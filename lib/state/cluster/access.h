@@ -153,9 +153,12 @@ struct access_rule *
 access_find_rule(const struct access_user *u, enum access_resource resource, const char *pattern);
 
 /* The rights that the rules of @u grant on a name. It looks only at rules whose text up to the first '*'
- * is a prefix of the name, so other rules cost next to nothing. */
-unsigned
-access_rule_rights(const struct access_user *u, enum access_resource resource, const char *name);
+ * is a prefix of the name, so other rules cost next to nothing. @filter may be NULL, and is asked only about
+ * rules with a '*'. */
+unsigned access_rule_rights(const struct access_user *u,
+                            enum access_resource resource,
+                            const char *name,
+                            const struct pattern_filter *filter);
 
 bool user_name_is_valid(const char *name);
 bool user_is_outside(const char *name);

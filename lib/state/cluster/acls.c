@@ -364,11 +364,12 @@ unsigned acls_match(const struct acls *a,
                     const struct acl_client *c,
                     enum acl_permission permission,
                     enum acl_resource resource,
-                    const char *name) {
+                    const char *name,
+                    const struct pattern_filter *filter) {
         struct acl_entry key = { .resource = (uint8_t) resource,
                                  .pattern = ACL_LITERAL,
                                  .permission = (uint8_t) permission };
-        char prefix[ACL_TEXT_MAX + 1];
+        char prefix[ACL_TEXT_MAX + 2];
         unsigned operations = 0;
 
         (void) collect(a, key, name, c, &operations);
@@ -376,6 +377,9 @@ unsigned acls_match(const struct acls *a,
         key.pattern = ACL_PREFIXED;
         for (size_t n = 0; n < ACL_TEXT_MAX && name[n]; n++) {
                 prefix[n] = name[n];
+                memcpy(prefix + n + 1, "*", sizeof("*"));
+                if (filter && !filter->accepts(filter, prefix))
+                        continue;
                 prefix[n + 1] = '\0';
                 if (!collect(a, key, prefix, c, &operations))
                         break;

@@ -75,6 +75,11 @@ struct acl_client {
         bool has_unknown_groups;
 };
 
+/* Selects among the rules or ACLs that match a name. A prefixed ACL is passed as its prefix and a "*". */
+struct pattern_filter {
+        bool (*accepts)(const struct pattern_filter *f, const char *pattern);
+};
+
 void acls_init(struct acls *a);
 void acls_done(struct acls *a);
 
@@ -102,12 +107,14 @@ const struct acl_entry *acls_next(const struct acls *a,
                                   size_t *n_steps);
 /* Returns the stored ACL that equals @e, or NULL. */
 struct acl_entry *acls_find(const struct acls *a, const struct acl_entry *e);
-/* The operations in the ACLs that match, with bit N for operation N. Implied ones are not added. */
+/* The operations in the ACLs that match, with bit N for operation N. Implied ones are not added.
+ * @filter may be NULL, and is asked only about prefixed ACLs. */
 unsigned acls_match(const struct acls *a,
                     const struct acl_client *c,
                     enum acl_permission permission,
                     enum acl_resource resource,
-                    const char *name);
+                    const char *name,
+                    const struct pattern_filter *filter);
 /* Whether the client may have lost a right to read after @version. */
 bool acls_revoked_since(const struct acls *a, const struct acl_client *c, uint64_t version);
 

@@ -143,7 +143,8 @@ TEST(the_index_of_rules_agrees_with_fnmatch_after_a_checkpoint) {
                         }
                         ASSERT_EQ(access_rule_rights(access_find_user(&copy->access, "ann"),
                                                      RESOURCE_TOPIC,
-                                                     name),
+                                                     name,
+                                                     /* filter= */ NULL),
                                   expected);
                 }
         }

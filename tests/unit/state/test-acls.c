@@ -26,7 +26,7 @@ static void add(struct acls *a, struct acl_entry e) {
 }
 
 static bool is_denied(const struct acls *a, struct acl_client c) {
-        return acls_match(a, &c, ACL_DENY, ACL_TOPIC, "t") != 0;
+        return acls_match(a, &c, ACL_DENY, ACL_TOPIC, "t", /* filter= */ NULL) != 0;
 }
 
 static map_compare_t real_compare;
@@ -90,12 +90,12 @@ TEST(a_forwarded_address_only_adds_denies) {
             (struct acl_entry){
                     .principal = "User:u", .host = "fe80::/10", .permission = ACL_ALLOW });
         ASSERT_FALSE(is_denied(&a, c));
-        ASSERT_EQ(acls_match(&a, &c, ACL_ALLOW, ACL_TOPIC, "t"), 0u);
+        ASSERT_EQ(acls_match(&a, &c, ACL_ALLOW, ACL_TOPIC, "t", /* filter= */ NULL), 0u);
         c.forwarded = "fe80::1";
         ASSERT_TRUE(is_denied(&a, c));
         c.forwarded = "unknown";
         ASSERT_TRUE(is_denied(&a, c));
-        ASSERT_EQ(acls_match(&a, &c, ACL_ALLOW, ACL_TOPIC, "t"), 0u);
+        ASSERT_EQ(acls_match(&a, &c, ACL_ALLOW, ACL_TOPIC, "t", /* filter= */ NULL), 0u);
         ASSERT_TRUE(is_denied(&a,
                               (struct acl_client){ .user = "u",
                                                    .address = "[fe80::1]:1",
