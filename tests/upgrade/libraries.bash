@@ -14,6 +14,8 @@ make_exceptions() {
         # LIBRARIES FILE SCRIPT REASON
         except '*' tests/clients/node.bats '/^@test "eslint/a skip' \
                 'It checks the current sources, as tests/clients/node.bats does.'
+        except current clients/node/test/work.test.mts 's/\["GatewayError", "Warning"\]/["GatewayError"]/' \
+                'It expects a warning before a send fails. Only older brokers let that send succeed.'
 
         # These cases imitate a program older than the release, which need not work.
         leave_out '*' tests/clients/outbox/test_outbox.py a_replacing_row_is_recognized_before_the_feature_level_rises

@@ -89,6 +89,7 @@ nothing_is_lost() {
                 cluster_until 20 grep 'feature levels .* no level in common' "$cluster/4/log"
                 [ "$(drmqctl nodes | wc -l)" -eq 3 ]
         else
+                drmqctl node add 4 "$(cluster_address 4)"
                 cluster_wait_healthy 60
                 [ "$(drmqctl nodes | wc -l)" -eq 4 ]
         fi

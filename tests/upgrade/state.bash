@@ -374,13 +374,13 @@ check_split() { [ "$(take halves -e | wc -l)" = 90 ]; }
 
 parts_queue=/consumer-groups/workers/topics/parts
 
-receive_part() {
+receive_part() { # FILE FOR THE LEASE
         http POST "$parts_queue/receive" -d '{"wait_ms":30000,"lease_ms":3600000}'
-        jq -e '.messages[0].lease' "$reply" >lease
+        jq -e '.messages[0].lease' "$reply" >"$1"
 }
 
-finish_part() {
-        http POST "$parts_queue/ack" -d "{\"lease\":$(<lease),\"results\":[{\"value\":\"done\",\"keep_ms\":600000}]}"
+finish_part() { # FILE WITH THE LEASE
+        http POST "$parts_queue/ack" -d "{\"lease\":$(<"$1"),\"results\":[{\"value\":\"done\",\"keep_ms\":600000}]}"
         replies 200
 }
 
@@ -389,7 +389,7 @@ fill_batch() {
         http POST "$parts_queue/batches" -H 'Idempotency-Key: k' \
                 -d '{"jobs":[{"value":"a"},{"value":"b"}],"then":{"topic":"finished","value":"then"}}'
         replies 200
-        receive_part
+        receive_part lease
         http POST "$parts_queue/extend" -d "{\"leases\":[$(<lease)],\"progress\":[\"half\"],\"lease_ms\":3600000}"
         replies 200
         drmqctl export >exported
@@ -397,9 +397,9 @@ fill_batch() {
 
 check_batch() {
         drmqctl apply exported
-        finish_part
-        receive_part
-        finish_part
+        finish_part lease
+        receive_part next-lease
+        finish_part next-lease
         wait_until shows finished 'then'
 }
 
