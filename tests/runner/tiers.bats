@@ -94,7 +94,7 @@ tiers() { mkdir -p tests && printf '%s\n' "$@" >tests/tiers; }
         [[ $output == *'RELEASES in the Makefile is empty'* ]]
 
         for goal in release deps-bystanders; do
-                run -2 env -u MAKEFLAGS make -n -f "$top/make/suites.mk" -o deps-clients "$goal" RELEASES=
+                run -2 env -u MAKEFLAGS make -n -f "$top/make/suites.mk" -o{deps-check,deps-more,deps-clients} "$goal" RELEASES=
                 [[ $output == *'RELEASES is empty'* ]]
         done
 }
