@@ -102,7 +102,7 @@ has_all() {
 # tools_notice_nothing DIR: the tools in DIR send and receive in every way during two splits, the second of which leaves
 # the first leader without a replica. A job runs all the time, and must keep its lease.
 tools_notice_nothing() {
-        local recv=$1/drmq-recv readers=(any leader single member piped) name n
+        local recv=$1/drmq-recv readers=(any leader single member ordered piped) name n
 
         drmqctl topics create orders piped --partitions 3
         drmq-send jobs long
@@ -112,10 +112,7 @@ tools_notice_nothing() {
         client leader "$recv" orders --read-from leader
         client single "$recv" orders --single -g single
         client member "$recv" orders -g members
-        if "$recv" --help | grep -q -- --ordered; then
-                client ordered "$recv" orders -g ordered --ordered
-                readers+=(ordered)
-        fi
+        client ordered "$recv" orders -g ordered --ordered
         client piped drmq-recv piped
         client pipe "$recv" orders -g pipe --to piped --exec 'read -r n; printf %s "$n"'
         client job "$recv" jobs -g workers --lease 10s -n 1 --exec 'echo ran >>runs; read -r _ <gate'
