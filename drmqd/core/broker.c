@@ -458,6 +458,12 @@ static void finish_start(struct broker *b) {
         for (size_t i = 0; i < b->n_shards; i++) /* dead letters have waited for this */
                 coordinator_on_applied(b->shards[i]->coordinator);
         b->events->on_ready(b->userdata);
+        if (broker_awaits_floor(b) && broker_metadata_state(b)->index > 0)
+                trace(b->tracer,
+                      LOG_INFO,
+                      /* message_id= */ NULL,
+                      /* fields= */ NULL,
+                      "The data is from an older version, so clients must wait until a majority of the nodes runs this one");
 }
 
 static void on_shard_ready(void *userdata, struct shard *s) {

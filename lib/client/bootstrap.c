@@ -151,7 +151,7 @@ static const char *error_words(int error) {
         case EREMCHG:
                 return "belongs to another cluster";
         case EUNATCH:
-                return "does not belong to a cluster yet";
+                return "does not belong to a cluster yet, or waits for an upgrade";
         case EAGAIN:
                 return "cannot verify logins yet; the cluster may have no quorum";
         case ENOKEY:

@@ -1136,13 +1136,14 @@ int roster_describe(struct roster *c, uint64_t target, char *dest, size_t n_dest
                     session_describe(l->session, dest, n_dest) == -EPERM)
                         return -EAGAIN;
                 if (s->state == SHARD_LOST || !l || !l->is_usable) {
-                        (void) snprintf(dest,
-                                        n_dest,
-                                        "shard %" PRIu64 " has no leader that can be reached%s",
-                                        s->number,
-                                        c->n_nodes == 0
-                                                ? ": the node does not belong to a cluster yet"
-                                                : "");
+                        (void) snprintf(
+                                dest,
+                                n_dest,
+                                "shard %" PRIu64 " has no leader that can be reached%s",
+                                s->number,
+                                c->n_nodes == 0
+                                        ? ": the node does not belong to a cluster yet, or waits for an upgrade (see drmqctl status)"
+                                        : "");
                         return -EAGAIN;
                 }
         }

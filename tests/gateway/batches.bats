@@ -508,6 +508,7 @@ allow() { http POST "/users/$1/rules/allow" -u 'boss:the secret of boss' -d "{\"
 
 @test "the leader takes over what gateways have begun, but no step that a denied user could have forged" {
         golden_node gateway-steps
+        grep -q 'will be held if .* user mallory' "$(drmqd_dir "$topic")/log"
         queue=/consumer-groups/g/topics/jobs
         topic="jobs" wait_until is_stuck 'mallory could have forged it'
         receive

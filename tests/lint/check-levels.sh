@@ -13,6 +13,7 @@ guards='lib/base/feature-level|lib/client/call|drmqd/config-load|drmqd/core/(nod
 guards+='|front/dispatch|report/health|service/topics|kafka/apis|shard/cleaner/cleaner-grouping)'
 
 # Prints FILE: LINE for each line of the product's C code, without comments and strings.
+# shellcheck disable=SC2016 # Perl
 code() {
         files 'lib/*.[ch]' 'drmq*/*.[ch]' | xargs perl -0777 -ne '
                 s{/\*.*?\*/|"(?:[^"\\\n]|\\.)*"}{}gs;

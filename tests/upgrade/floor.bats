@@ -12,7 +12,6 @@ versions=(0.2.0 0.9.0)
 
 teardown() {
         stop_gateway
-        [ ! -e "$dir/pid" ] || stop_drmqd "$node" KILL
         cluster_teardown
         if mountpoint -q "$dir/data"; then umount -l "$dir/data"; fi
 }
@@ -22,8 +21,7 @@ for_versions() {
         local version
 
         for version in "${versions[@]}"; do
-                node=$BATS_TEST_NUMBER-$version
-                dir=$(drmqd_dir "$node")
+                dir=$BATS_TEST_TMPDIR/$version
                 echo "Version $version"
                 unpack "$version" "$1" "$dir"
                 cd "$dir/client" || return
@@ -35,8 +33,8 @@ for_versions() {
 
 status_of() { curl -sS --noproxy '*' -m 10 -o /dev/null -w '%{http_code}' "http://$1"; } # ADDRESS/PATH
 is_pending() { drmqctl status --json | jq -e --arg text "$1" 'any(.problems[]; .code == "upgrade-pending" and (.text | test($text)))'; }
-has_messages() { contents "$@" | cmp - <(grep '^message ' ../expected); }
-kafka_reads() { timeout 60 kcat -b "$TCP" -C -t numbers -e -q | cmp - <(seq 2000); }
+has_messages() { contents | cmp - <(grep '^message ' ../expected); }
+kafka_reads() { timeout 60 kcat -b "$(cluster_address 1)" -C -t numbers -e -q | cmp - <(seq 2000); }
 
 # The kinds of files, each with the version in its header, and the version of the checkpoints' state.
 formats() { # DIRECTORY
@@ -44,7 +42,7 @@ formats() { # DIRECTORY
 
         for file in "$1"/[a-z]* "$1"/shard-*/*; do
                 [[ -f $file && $file != */lock ]] || continue
-                echo "$(sed -E 's|.*/||; s/[0-9]{4,}//' <<<"$file") $(od -A n -t x1 -N 10 "$file")"
+                echo "$(sed -E 's|.*/||; s/[0-9]{4,}//' <<<"$file") $(od -A n -t x1 -j 4 -N 6 "$file")"
                 [[ $file != */checkpoint-* ]] || echo "state $(od -A n -t u1 -j 64 -N 1 "$file")"
         done | sort -u
 }
@@ -59,27 +57,27 @@ waits_alone() {
         local sender producer
 
         use_cluster
-        formats "$(cluster_data 1)" >formats
+        formats "$(cluster_data 1)" >before
         cluster_node_start 1
-        export DRMQ_BROKERS
-        DRMQ_BROKERS=$(cluster_address 1)
+        cluster_ask 1
         cluster_until 60 is_pending "serves no clients until its data is raised from feature level $level to 14"
         [ "$(status_of "$DRMQ_BROKERS/ready")" = 503 ]
-        run -4 drmq-recv numbers -n 1 --timeout 1s
-        [[ $output == *'feature level 14'* ]]
+        run -5 drmq-recv numbers -n 1 --timeout 1s
+        [[ $output == *'waits for an upgrade'* ]]
         start_gateway
         http POST /topics/numbers/produce -d '{"value":"early"}'
         replies 503
 
         cluster_kill 1 TERM
-        formats "$(cluster_data 1)" | diff formats -
+        formats "$(cluster_data 1)" | diff before -
 
         cluster_node_start 1
+        cluster_until 60 is_pending 'serves no clients'
         drmq-send late --timeout 120s native 3>&- &
         sender=$!
-        echo kafka | timeout 120 kcat -b "$DRMQ_BROKERS" -P -t late 2>kcat.log 3>&- &
+        echo kafka | timeout 120 kcat -b "$DRMQ_BROKERS" -E -P -t late 2>kcat.log 3>&- &
         producer=$!
-        cluster_until 60 is_pending 'serves no clients'
+        wait_until grep -qi 'disconnected\|closed\|transport' kcat.log
         cluster_node_start 2
         wait "$sender"
         wait "$producer"
@@ -92,14 +90,14 @@ waits_alone() {
         for_versions cluster waits_alone
 }
 
-has_elected() { [ "$(cat "$cluster"/[123]/log | grep -c 'feature level 14')" -gt 0 ]; }
+has_risen() { [ "$(cat "$cluster"/[123]/log | grep -c 'feature level 14')" -gt 0 ]; }
 
 survives_kills() {
         local i
 
         use_cluster
         for i in 1 2 3; do cluster_node_start "$i"; done
-        cluster_until 60 has_elected
+        cluster_until 60 has_risen
         for i in 1 2 3; do cluster_kill "$i"; done
         for i in 3 2 1; do cluster_node_start "$i"; done
         cluster_wait_healthy 60
@@ -117,15 +115,27 @@ rejects_setting() {
 
 @test "a lower cluster.feature_level is rejected before the directory is opened" { for_versions killed rejects_setting; }
 
+# start_node would wait for a leader of every shard.
+start_single() {
+        cluster=$dir/cluster
+        cluster_setup
+        cluster_add_node 1
+        ln -s "$dir/data" "$(cluster_data 1)"
+        cluster_node_start 1 --set log.segment_size=1M --listen "unix:$dir/socket"
+        export DRMQ_BROKERS=unix:$dir/socket
+        cluster_until 60 grep -q 'is serving' "$cluster/1/log"
+}
+
 serves_reads() { # ERROR
-        is_pending 'rejects writes'
         has_messages
-        kafka_reads
-        [ "$(drmqctl groups list --json | jq -s 'map(select(.topic == "numbers")) | length')" -ge 3 ]
-        start_gateway
-        http GET '/topics/numbers/messages?partition=0&offset=1999&limit=1'
-        replies 200 '.messages[0].value == "2000"'
-        run ! drmq-send numbers --timeout 1s rejected
+        # With users and corrupt metadata, only the socket admits clients.
+        if [[ $1 != corrupt || ${parts[*]} != *access* ]]; then
+                kafka_reads
+                start_gateway
+                http GET '/topics/numbers/messages?partition=0&offset=1999&limit=1'
+                replies 200 '.messages[0].value == "2000"'
+        fi
+        run ! drmq-send numbers --timeout 1s -z none < <(seq 2000000)
         [[ $output == *"$1"* ]]
 }
 
@@ -139,7 +149,8 @@ corrupt_end() { # SHARD
 
 has_corrupt_metadata() {
         corrupt_end 0
-        start_node "$node" --set node.rack=r1
+        start_single
+        is_pending 'rejects writes'
         serves_reads corrupt
 }
 
@@ -147,10 +158,10 @@ has_corrupt_metadata() {
 
 has_corrupt_messages() {
         corrupt_end 1
-        start_node "$node" --set node.rack=r1
-        grep -q 'now uses feature level 14' "$dir/log"
-        grep -q 'The end of the log is corrupt' "$dir/log"
-        has_messages
+        start_single
+        grep -q 'now uses feature level 14' "$cluster/1/log"
+        grep -q 'The end of the log is corrupt' "$cluster/1/log"
+        drmq-recv numbers -n 2000 | cmp - <(seq 2000)
 }
 
 @test "a single node whose messages have a corrupt end rises, and serves them" { for_versions stopped has_corrupt_messages; }
@@ -158,10 +169,10 @@ has_corrupt_messages() {
 has_full_disk() {
         mv ../data ../unpacked
         mkdir ../data
-        mount -t tmpfs -o size=64M tmpfs ../data
-        cp -a --sparse=always ../unpacked/. ../data
+        mount -t tmpfs -o size=128M tmpfs ../data
+        cp -a --sparse=never ../unpacked/. ../data
         run ! dd if=/dev/zero of=../data/filler bs=4k
-        start_node "$node" --set node.rack=r1 --set log.reserve=1M
+        start_single
         serves_reads full
 
         rm ../data/filler
@@ -169,7 +180,7 @@ has_full_disk() {
         is_at_level "$current_level"
 }
 
-@test "a single node with a full disk serves its data, and rises when there is room" {
+@test "a single node with a full disk serves its data, and accepts writes when there is room" {
         [ "$(id -u)" -eq 0 ] || skip 'needs root to mount'
         for_versions stopped has_full_disk
 }

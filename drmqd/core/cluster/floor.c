@@ -12,17 +12,25 @@
 struct floor {
         struct broker *broker;
         struct waiter waiter;
-        struct io_timer retry; /* set after a failure */
+        struct io_timer retry; /* set while it proposes, and after a failure */
         bool is_proposing;
-        bool has_failed;
+        bool has_failed;  /* or the entry waits for disk space */
         bool has_waiting; /* floor_admits() has refused a shard */
         bool has_news;    /* for such a shard */
 };
+
+static void retry_later(struct floor *f) {
+        struct io *io = f->broker->io;
+
+        if (io_timer_set(io, &f->retry, usec_add(io_now(io), RETRY_USEC)) < 0)
+                broker_fail(f->broker, -ENOMEM, "cannot raise the feature level");
+}
 
 static void on_logged(struct waiter *w, int error) {
         struct floor *f = CONTAINER_OF(w, struct floor, waiter);
         const struct broker *b = f->broker;
 
+        io_timer_cancel(b->io, &f->retry);
         f->is_proposing = false;
         f->has_news = true;
         if (error >= 0)
@@ -37,8 +45,7 @@ static void on_logged(struct waiter *w, int error) {
                 return;
 
         f->has_failed = true;
-        if (io_timer_set(b->io, &f->retry, usec_add(io_now(b->io), RETRY_USEC)) < 0)
-                broker_fail(f->broker, -ENOMEM, "cannot raise the feature level");
+        retry_later(f);
 }
 
 static void propose(struct floor *f, struct shard *s) {
@@ -58,6 +65,7 @@ static void propose(struct floor *f, struct shard *s) {
         if (!f->has_failed)
                 forger_warn(f->broker);
         f->is_proposing = true;
+        retry_later(f);
         shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), &f->waiter, on_logged);
 }
 
@@ -91,6 +99,10 @@ void floor_settle(struct floor *f) {
 static void on_retry(_unused_ struct io_timer *t, void *userdata) {
         struct floor *f = userdata;
 
+        if (f->is_proposing) {
+                f->has_failed |= shard_log_is_below_reserve(broker_metadata(f->broker)->log);
+                retry_later(f);
+        }
         f->has_news = true;
         broker_settle(f->broker);
 }

@@ -359,8 +359,13 @@ TEST(a_single_node_with_a_full_disk_serves_reads_and_rises_when_there_is_room) {
         change.value = (char *) "7";
         prepare_old(&f, 1, 1);
         f.servers[0].has_disk_faults = true;
-        sim_disk_set_capacity(f.servers[0].disk, sim_disk_used_bytes(f.servers[0].disk));
+        sim_disk_set_capacity(f.servers[0].disk, sim_disk_used_bytes(f.servers[0].disk) + 65536);
         sim_server_start(f.servers);
+        /* The no-op still fits into the log, but the entry after it has to wait. */
+        shard_hold(broker_metadata(f.servers[0].broker), /* is_held= */ true);
+        run(&f, USEC_PER_SEC / 2);
+        ASSERT_OK(shard_log_roll(
+                broker_metadata(f.servers[0].broker)->log)); /* finds the disk full */
         run(&f, 10 * USEC_PER_SEC);
         ASSERT_NULL(f.verdict.checker);
         ASSERT_TRUE(f.servers[0].is_ready);
@@ -370,6 +375,7 @@ TEST(a_single_node_with_a_full_disk_serves_reads_and_rises_when_there_is_room) {
         ASSERT_EQ(ask(&f, 0, FRAME_CONFIG_CHANGE, &change), DRMQ_ERROR_DISK_FULL);
 
         sim_disk_set_capacity(f.servers[0].disk, 0);
+        shard_hold(broker_metadata(f.servers[0].broker), /* is_held= */ false);
         run(&f, 10 * USEC_PER_SEC);
         assert_raised(&f, 1);
         end(&f);
