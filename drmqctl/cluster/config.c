@@ -100,8 +100,18 @@ static int config_show(char **args, size_t n_args, void *userdata) {
 
 /* ---- For all nodes ---- */
 
-/* Says whether a node goes by what it is told itself. */
-static void tell_own(drmq_client *c, uint64_t node_id, const char *name) {
+/* A node shows a value in its own spelling, such as 1m for 60s. */
+static bool is_same_value(const char *a, const char *b) {
+        uint64_t m, n;
+        bool x, y;
+
+        return word_is(a, b) || (parse_size(a, &m) >= 0 && parse_size(b, &n) >= 0 && m == n) ||
+               (parse_duration(a, &m) >= 0 && parse_duration(b, &n) >= 0 && m == n) ||
+               (parse_bool(a, &x) >= 0 && parse_bool(b, &y) >= 0 && x == y);
+}
+
+/* Reports whether the node's own configuration gives the key another value. */
+static bool tell_own(drmq_client *c, uint64_t node_id, const char *name, const char *value) {
         const struct drmq_config_key *keys, *k;
         size_t n;
 
@@ -109,26 +119,31 @@ static void tell_own(drmq_client *c, uint64_t node_id, const char *name) {
                 log_warning("Cannot check whether node %" PRIu64 " overrides this key: %s",
                             node_id,
                             drmq_client_error(c));
-                return;
+                return false;
         }
 
         k = find_key(keys, n, name);
-        if (k && !streq(k->source, "default") && !streq(k->source, "cluster"))
-                log_warning("Node %" PRIu64 " overrides this key: it uses %s from its own %s (%s)",
-                            node_id,
-                            k->value,
-                            k->source,
-                            k->where);
+        if (!k || streq(k->source, "default") || streq(k->source, "cluster") ||
+            is_same_value(k->value, value))
+                return false;
+        log_error("Node %" PRIu64
+                  " overrides this key: it uses %s from its own %s (%s). Remove the key there",
+                  node_id,
+                  k->value,
+                  k->source,
+                  k->where);
+        return true;
 }
 
 /* The one that we are connected to comes last: its answer ends what @info points to. */
-static void tell_who_does_not_follow(drmq_client *c, const char *name) {
+static int tell_who_does_not_follow(drmq_client *c, const char *name, const char *value) {
         const struct drmq_cluster_info *info;
+        bool is_overridden = false;
         uint64_t node_id;
 
         if (drmq_nodes(c, &info) < 0) {
                 log_warning("Cannot check which nodes override this key: %s", drmq_client_error(c));
-                return;
+                return EXIT_DONE;
         }
 
         node_id = info->node_id;
@@ -144,9 +159,9 @@ static void tell_who_does_not_follow(drmq_client *c, const char *name) {
                                     n->node_id);
                 else if (connect_other(n->address, &other) >= 0 &&
                          drmq_client_set_timeout(other, OTHER_USEC) >= 0)
-                        tell_own(other, n->node_id, name);
+                        is_overridden |= tell_own(other, n->node_id, name, value);
         }
-        tell_own(c, node_id, name);
+        return tell_own(c, node_id, name, value) || is_overridden ? EXIT_PARTLY : EXIT_DONE;
 }
 
 /* Whether the setting takes away the rights of the client that makes it. */
@@ -162,7 +177,7 @@ static int config_set(char **args, size_t n_args, void *userdata) {
         const struct drmq_user_info *users;
         bool is_restricted;
         size_t n_users;
-        int r;
+        int r, status = EXIT_DONE;
 
         (void) n_args;
 
@@ -175,22 +190,23 @@ static int config_set(char **args, size_t n_args, void *userdata) {
         is_restricted = restricts_caller(v->client, args[0], args[1]);
         if (streq(args[0], "auth.anonymous") && word_is(args[1], "none"))
                 warn_of_suspended_schedules(v->client, "anonymous");
+        /* Afterwards, this client may not ask the nodes. */
+        if (is_restricted)
+                status = tell_who_does_not_follow(v->client, args[0], args[1]);
         r = drmq_config_set(v->client, args[0], args[1]);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot set %s", args[0]);
         if (is_restricted) {
                 log_warning(
                         "auth.anonymous is now %s, so further administration needs a login or a "
-                        "node's Unix socket. A node that sets this key in its own configuration "
-                        "keeps its value",
+                        "node's Unix socket",
                         args[1]);
-                return EXIT_DONE;
+                return status;
         }
         /* This waits until the node has applied the setting, so that it issues a ticket for the others. */
         if (streq(args[0], "auth.anonymous"))
                 (void) drmq_users_list(v->client, /* user= */ NULL, &users, &n_users);
-        tell_who_does_not_follow(v->client, args[0]);
-        return EXIT_DONE;
+        return tell_who_does_not_follow(v->client, args[0], args[1]);
 }
 
 static int config_unset(char **args, size_t n_args, void *userdata) {

@@ -62,9 +62,12 @@ entries() {
         kill -HUP "$(cluster_pid 2)"
         cluster_until 10 shows 2 limits.idle 20s file
 
-        run_timeout drmqctl config set limits.idle 10s
+        run_timeout drmqctl config set limits.idle 20000ms
         expect 0
-        says "^drmqctl: Node 2 overrides this key: it uses 20s from its own file \($file:2\)$"
+        [ -z "$stderr" ]
+        run_timeout drmqctl config set limits.idle 10s
+        expect 7
+        says "^drmqctl: Node 2 overrides this key: it uses 20s from its own file \($file:2\)\. Remove the key there$"
         [ "$(wc -l <<<"$stderr")" = 1 ]
         cluster_until 10 shows 1 limits.idle 10s cluster
         cluster_until 10 shows 3 limits.idle 10s cluster
