@@ -19,6 +19,7 @@
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/read-only.h"
 #include "drmq-gateway/backend/signature.h"
+#include "drmq-gateway/server/listen.h"
 #include "drmq-gateway/server/routes.h"
 #include "drmq-gateway/server/server.h"
 
@@ -52,10 +53,13 @@ struct login_attempt {
 /* The time until which failures have used up the allowance. */
 static usec_t by_host[THROTTLE_SLOTS], by_user[THROTTLE_SLOTS];
 
+static const struct sockaddr *address_of(const struct http_request *q) {
+        return MHD_get_connection_info(q->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)
+                ->client_addr;
+}
+
 static const char *host_of(const struct http_request *q, char dest[static HOST_BYTES]) {
-        const struct sockaddr *address =
-                MHD_get_connection_info(q->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)
-                        ->client_addr;
+        const struct sockaddr *address = address_of(q);
 
         if (server_is_unix(q) ||
             getnameinfo(address,
@@ -70,23 +74,35 @@ static const char *host_of(const struct http_request *q, char dest[static HOST_B
         return dest;
 }
 
+static bool is_proxied(const struct http_request *q) {
+        static const char *const headers[] = { "Forwarded",
+                                               "X-Forwarded-For",
+                                               "X-Forwarded-Host",
+                                               "X-Forwarded-Proto",
+                                               PREFIX_HEADER,
+                                               "X-Real-IP",
+                                               "Via" };
+
+        for (size_t i = 0; i < ELEMENTSOF(headers); i++)
+                if (http_header(q, headers[i]))
+                        return true;
+        return false;
+}
+
 /* Callers share a backend only while no deny names a host. Behind a proxy, their addresses stay unknown. An
  * anonymous caller has no login before its request that could bring the first hint, so it gives its address,
  * except for a live feed, which later viewers must be able to share. */
 static void set_address(const struct http_request *q, struct credential *c) {
-        static const char *const of_proxies[] = { "Forwarded",         "X-Forwarded-For",
-                                                  "X-Forwarded-Proto", PREFIX_HEADER,
-                                                  "X-Real-IP",         "Via" };
         const struct gateway_hints *hints = credential_hints();
 
+        c->is_remote =
+                c->kind == CREDENTIAL_ANONYMOUS &&
+                (is_proxied(q) || (!server_is_unix(q) && !socket_address_is_local(address_of(q))));
         c->address[0] = '\0';
         if (hints->are_known ? !hints->has_host_denies
                              : c->kind != CREDENTIAL_ANONYMOUS || http_header(q, "Upgrade"))
                 return;
-        for (size_t i = 0; i < ELEMENTSOF(of_proxies); i++)
-                if (http_header(q, of_proxies[i]))
-                        return;
-        if (!server_is_unix(q))
+        if (!is_proxied(q) && !server_is_unix(q))
                 (void) host_of(q, c->address);
 }
 

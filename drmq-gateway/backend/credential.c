@@ -167,12 +167,13 @@ int credential_from_json(const char *text, size_t n, struct credential *ret) {
 }
 
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]) {
-        unsigned char text[sizeof(c->address) + sizeof(c->user) + sizeof(c->secret)], *end;
+        unsigned char text[1 + sizeof(c->address) + sizeof(c->user) + sizeof(c->secret)], *end;
         const bool has_secret = c->kind != CREDENTIAL_KEY && c->kind != CREDENTIAL_ANONYMOUS;
         bool is_done;
         size_t n;
 
-        end = mempcpy(text, c->address, strlen(c->address) + 1);
+        text[0] = c->is_remote;
+        end = mempcpy(text + 1, c->address, strlen(c->address) + 1);
         end = mempcpy(end, c->user, strlen(c->user) + 1);
         n = (size_t) ((unsigned char *) mempcpy(
                               end, c->secret, has_secret ? strlen(c->secret) : 0) -
@@ -212,7 +213,7 @@ static int prepare_client(const struct credential *c, drmq_client *client, drmq_
         int r;
 
         if (c)
-                client_act_for(client, c->address, &hints);
+                client_act_for(client, c->address, c->is_remote, &hints);
         pthread_mutex_lock(&ca_lock);
         r = client_trust(client, shared_ca ?: "");
         pthread_mutex_unlock(&ca_lock);

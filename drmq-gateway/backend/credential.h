@@ -34,6 +34,7 @@ struct credential {
         char user[CREDENTIAL_USER_MAX + 1]; /* empty with a token */
         char address
                 [CREDENTIAL_ADDRESS_BYTES]; /* of the caller, while denies name hosts; empty: unknown */
+        bool is_remote; /* an anonymous caller on another machine, or behind a proxy */
         char secret[CREDENTIAL_SECRET_MAX + 1];
 };
 
@@ -55,7 +56,7 @@ int credential_from_json(const char *text, size_t n, struct credential *ret);
 /* Returns the claims of a JWT without verifying it, or NULL. @token may be NULL. */
 json_t *token_claims(const char *token);
 
-/* Equal only for equal credentials, or for access keys with the same scope, from the same address. Return: 0; -ENOMEM. */
+/* Equal only for equal credentials, or for access keys with the same scope, from the same place. Return: 0; -ENOMEM. */
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]);
 void credential_forget(struct credential *c);
 

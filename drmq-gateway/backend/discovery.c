@@ -2,12 +2,14 @@
 
 #include "drmq-gateway/backend/discovery.h"
 
+#include "api/denial.h"
 #include "api/trust.h"
 #include "base/alloc.h"
 #include "base/fs.h"
 #include "base/logging.h"
 #include "base/text/address-list.h"
 #include "base/text/parse.h"
+#include "cli/connect.h"
 #include "cli/writer.h"
 
 #define INTERVAL_USEC (10 * USEC_PER_SEC)
@@ -30,6 +32,16 @@ struct discovery {
         usec_t next_usec; /* of the job */
 };
 
+/* The login tells a node, for its status, that other machines can reach it through this gateway. */
+static void report_reachable(const struct gateway *g) {
+        static const struct credential remote = { .is_remote = true };
+        _cleanup_(drmq_client_freep) drmq_client *c = NULL;
+
+        if (g->is_reachable && credential_connect(&remote, g->config.brokers, &c) >= 0 &&
+            drmq_client_set_timeout(c, RETRY_USEC) >= 0)
+                (void) client_await_login(c);
+}
+
 static void find_nodes(struct job *j, drmq_client *c) {
         struct discovery *d = CONTAINER_OF(j, struct discovery, job);
         const struct drmq_cluster_info *cluster;
@@ -43,6 +55,7 @@ static void find_nodes(struct job *j, drmq_client *c) {
         d->is_denied = j->discards_client = r == -EPERM;
         if (r < 0 || (ca[0] && credential_share_ca(ca) < 0))
                 return;
+        report_reachable(d->gateway);
         writer_init_memory(&w);
         writer_put_string(&w, d->gateway->config.brokers);
         if (w.n > 0 && w.data[w.n - 1] == ',')

@@ -32,6 +32,7 @@ struct gateway {
         struct server *server;
         struct https *https; /* NULL: TCP sockets serve plain HTTP */
         struct backends *backends;
+        _Atomic bool is_reachable; /* it listens on an address that other machines can reach */
         bool is_stopping; /* it finishes the requests of open connections, and waits for no new messages */
         bool is_closed; /* the event loop has ended, and nothing new may begin */
 

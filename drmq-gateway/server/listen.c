@@ -22,6 +22,22 @@
 static struct address addresses[GATEWAY_LIST_MAX]; /* those that were bound */
 static size_t n_addresses;
 
+bool socket_address_is_local(const struct sockaddr *address) {
+        struct sockaddr_in6 in6;
+        struct sockaddr_in in;
+
+        if (address->sa_family == AF_INET) {
+                memcpy(&in, address, sizeof(in));
+                return ntohl(in.sin_addr.s_addr) >> 24 == IN_LOOPBACKNET;
+        }
+        if (address->sa_family != AF_INET6)
+                return address->sa_family == AF_UNIX;
+        memcpy(&in6, address, sizeof(in6));
+        return IN6_IS_ADDR_LOOPBACK(&in6.sin6_addr) ||
+               (IN6_IS_ADDR_V4MAPPED(&in6.sin6_addr) &&
+                in6.sin6_addr.s6_addr[12] == IN_LOOPBACKNET);
+}
+
 static int add_socket(struct gateway *g, int fd) {
         union {
                 struct sockaddr any;
@@ -33,6 +49,8 @@ static int add_socket(struct gateway *g, int fd) {
         int r;
 
         (void) getsockname(fd, &a.any, &n);
+        if (!socket_address_is_local(&a.any))
+                g->is_reachable = true;
         r = server_listen(g->server, fd);
         if (r < 0)
                 return log_error_errno(r, "Cannot watch a listening socket: %m");

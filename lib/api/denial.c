@@ -14,10 +14,14 @@ bool client_is_reconnecting(const drmq_client *c) {
         return !roster_is_up(c->roster) && !session_is_idle(roster_main(c->roster));
 }
 
-void client_act_for(drmq_client *c, const char *address, struct gateway_hints *hints) {
+void client_act_for(drmq_client *c,
+                    const char *address,
+                    bool is_remote,
+                    struct gateway_hints *hints) {
         struct credentials *credentials = roster_credentials(c->roster);
 
         credentials->hints = hints;
+        credentials->is_remote = is_remote;
         (void) snprintf(credentials->forwarded_for,
                         sizeof(credentials->forwarded_for),
                         "%s",

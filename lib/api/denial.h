@@ -14,7 +14,10 @@ bool client_is_reconnecting(const drmq_client *c);
 
 struct gateway_hints;
 /* Makes the client act for a gateway's caller. @address is empty if it is unknown. Call it before it connects. */
-void client_act_for(drmq_client *c, const char *address, struct gateway_hints *hints);
+void client_act_for(drmq_client *c,
+                    const char *address,
+                    bool is_remote,
+                    struct gateway_hints *hints);
 /* A parked client keeps its connections, but gets no ready callbacks, so it costs the other clients of its loop
  * nothing. Unpark it before using it. */
 void client_park(drmq_client *c, bool is_parked);

@@ -122,6 +122,7 @@ static int send_step(struct frame_queue *out,
         q.mechanism = (char *) mechanism;
         q.client_name = (char *) (c ? c->client_name ?: "" : "");
         q.forwarded_for = (char *) (c ? c->forwarded_for : "");
+        q.is_remote = c && c->is_remote;
         return send_request(out, &q, data);
 }
 

@@ -38,6 +38,7 @@ struct credentials {
         struct gateway_hints
                 *hints; /* borrowed; NULL: the client does not act for a gateway's caller */
         char forwarded_for[64];
+        bool is_remote; /* see LoginRequest */
         /* From a node's Unix socket. Used for TCP connections if there are no other credentials. */
         char *ticket_user, *ticket_password;
 };

@@ -93,7 +93,7 @@ cluster_node_start() { # NODE [OPTION]...
                 "ip addr add 10.77.0.$node/24 dev eth0" \
                 'ip link set eth0 up' \
                 "$(command -v drmqd) --node node$node --node-id $node --data-dir /mnt/data --listen $(cluster_address "$node") \
-                        --set cluster.secret_file=$BATS_FILE_TMPDIR/secret --set log.reserve=64M \
+                        --set cluster.secret_file=$BATS_FILE_TMPDIR/secret --set log.reserve=64M --set auth.anonymous=admin \
                         --set log.segment_size=16M $(cat "$dir/options")"
         kernel "$dir" "ubda=$dir/disk" "eth0=tuntap,tap$node" >>"$dir/log" 2>&1 </dev/null 3>&- &
         echo $! >"$dir/pid"

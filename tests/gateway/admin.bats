@@ -82,6 +82,10 @@ quotas /users/quotas {"connections":5,"password":"a new secret"}
 quotas /consumer-groups/workers/settings {"concurrency":5}
 END
         http PATCH /users/boss -H "Authorization: Bearer ${tokens[boss]}" -d '{"connections":50,"role":"user","password":"a new secret"}'
+        problem 400 'last administrator'
+        [ "$(state)" = "$before" ]
+        drmqctl users add keeper --no-password --admin
+        http PATCH /users/boss -H "Authorization: Bearer ${tokens[boss]}" -d '{"connections":50,"role":"user","password":"a new secret"}'
         replies 204
         http PATCH /users/boss -u 'boss:a new secret' -d '{"connections":60,"password":"the third secret"}'
         problem 403
@@ -93,7 +97,7 @@ END
         replies 204
         http GET /users -u 'boss:the last secret'
         replies 200 '.users[0] | .role == "monitor" and .connections == 60'
-        for user in quotas boss; do drmqctl users remove "$user" --yes; done
+        for user in quotas boss keeper; do drmqctl users remove "$user" --yes; done
 }
 
 @test "a change of which the node rejects one part changes nothing" {

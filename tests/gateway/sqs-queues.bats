@@ -373,6 +373,7 @@ EOF
 }
 
 @test "queue URLs have the scheme and the prefix of a reverse proxy" {
+        drmqctl config set auth.anonymous admin
         for prefix in /a/drmq /a/drmq/; do
                 sqs CreateQueue "{QueueName: \"$q\"}" -H 'X-Forwarded-Proto: https' -H "X-Forwarded-Prefix: $prefix"
                 replies 200 ".QueueUrl == \"https://${url#http://}/a/drmq/000000000000/$q\""
@@ -381,6 +382,7 @@ EOF
                 sqs ListQueues '{}' -H "X-Forwarded-Prefix: $prefix"
                 fails InvalidParameterValue X-Forwarded-Prefix
         done
+        drmqctl config unset auth.anonymous
 }
 
 @test "the query protocol takes forms and URLs, rejects bad ones and SNS in XML, and leaves a webhook's form alone" {

@@ -22,6 +22,7 @@ on() { timeout 60 nsenter --net="/run/netns/$CLUSTER_NET$1" "${@:2}"; }
 
 start_node() { # ADDRESS ENV-ARGUMENT...
         env "${@:2}" nsenter --net="/run/netns/$CLUSTER_NET-1" drmqd --data-dir "$BATS_TEST_TMPDIR/data" --listen "$1" \
+                --set auth.anonymous=admin \
                 --listen "unix:$BATS_TEST_TMPDIR/socket" --set "node.address_file=$BATS_TEST_TMPDIR/nodes" </dev/null 3>&- &
         node=$!
         wait_until drmqctl -b "unix:$BATS_TEST_TMPDIR/socket" leader

@@ -59,7 +59,8 @@ cluster_node_start() { # NODE [OPTION]...
         [ ! -e "$dir/options" ] || mapfile -t options <"$dir/options"
         XDG_RUNTIME_DIR=$dir nsenter --net="/run/netns/$CLUSTER_NET-$node" "${CLUSTER_DRMQD:-drmqd}" --node "$(cluster_name "$node")" \
                 --node-id "$node" --data-dir "$(cluster_data "$node")" --listen "$(cluster_address "$node")" \
-                --set "cluster.secret_file=$BATS_FILE_TMPDIR/secret" "${options[@]}" >>"$dir/log" 2>&1 </dev/null 3>&- &
+                --set "cluster.secret_file=$BATS_FILE_TMPDIR/secret" --set auth.anonymous=admin "${options[@]}" \
+                >>"$dir/log" 2>&1 </dev/null 3>&- &
         echo $! >"$dir/pid"
         disown
 }

@@ -260,6 +260,26 @@ http_status() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_cod
                 drmq-recv --token-file "$BATS_FILE_TMPDIR/credentials/metrics-token" secrets -e
 }
 
+@test "a user is told the number of only those topics that it may see" {
+        add_user counter
+        drmqctl acl allow counter read --topic secrets
+        as counter drmqctl status --json | jq -e '.topics == 1 and .partitions == 1'
+        drmqctl status --json | jq -e '.topics > 1'
+        [ "$(http_status /metrics -u 'counter:the secret of counter')" = 200 ]
+        run ! grep -E '^drmq_(topics |partitions |limit_used.*limits.partitions)' "$BATS_TEST_TMPDIR/body"
+}
+
+@test "the last administrator loses that role only through the Unix socket" {
+        for change in 'role root monitor' 'remove root --yes'; do
+                # shellcheck disable=SC2086 # the words of the command
+                run --separate-stderr as root drmqctl users $change
+                expect 1
+                says 'root is the last administrator. Add another one first'
+        done
+        drmqctl users role root user
+        drmqctl users role root admin
+}
+
 @test "the first administrator comes from a file" {
         [ "$(as root drmqctl whoami)" = $'root\tadmin' ]
         as root drmqctl users add delegate --no-password --monitor

@@ -11,7 +11,8 @@ setup_file() {
         tls_setup
         tls_certificate gateway IP:127.0.0.1
         tls_certificate renewed IP:127.0.0.1 ca 700
-        start_drmqd "${tls_options[@]}" --set "tls.client_ca_file=$tls/ca.pem" --set tls.require_client_certificate=yes
+        start_drmqd "${tls_options[@]}" --set "tls.client_ca_file=$tls/ca.pem" --set tls.require_client_certificate=yes \
+                --set auth.anonymous=admin
         drmqctl topics create t
 }
 

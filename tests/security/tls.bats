@@ -155,6 +155,14 @@ all_rejected() {
         all_rejected
 
         cat "$tls/billing.pem" "$tls/billing.key" >"$tls/both.pem"
+        # While auth.anonymous is unset, a certificate has only the rights of its user or its ACLs.
+        run -6 drmq-send "${secure[@]}" --cert "$tls/both.pem" "$topic" hello
+        local socket
+        socket=unix:$(drmqd_dir "$own")/socket
+        drmqctl -b "$socket" users add billing --no-password
+        drmqctl -b "$socket" users remove billing --yes
+        run -6 drmqctl "${secure[@]}" --cert "$tls/both.pem" users list
+        drmqctl -b "$socket" config set auth.anonymous admin
         drmq-send "${secure[@]}" --cert "$tls/both.pem" "$topic" hello
         export DRMQ_CERT=$tls/billing.pem DRMQ_CERT_KEY=$tls/billing.key
         [ "$(drmq-recv "${secure[@]}" "$topic" -e)" = hello ]
@@ -214,7 +222,7 @@ all_rejected() {
         tls_certificate cousin "" sibling
         cat "$tls/issuing.pem" >>"$tls/leaf.pem"
         cat "$tls/sibling.pem" "$tls/ca.pem" >>"$tls/cousin.pem"
-        start_own leaf --set "tls.client_ca_file=$tls/issuing.pem" --set tls.require_client_certificate=yes
+        start_own leaf --set "tls.client_ca_file=$tls/issuing.pem" --set tls.require_client_certificate=yes --set auth.anonymous=admin
         for ca in issuing ca; do
                 drmqctl -b "tls://$address" --ca "$tls/$ca.pem" --cert "$tls/leaf.pem" --cert-key "$tls/leaf.key" topics list
         done

@@ -40,7 +40,7 @@ fails_once() {
 }
 
 @test "a node waits for its address, over a restart, and serves when it is assigned" {
-        configure node1 '[node]' listen=192.0.2.1:9092
+        configure node1 '[node]' listen=192.0.2.1:9092 '[auth]' anonymous=admin
         systemctl start --no-block drmqd@node1
         wait_until has_property drmqd@node1 StatusText 'Waiting for address 192.0.2.1:9092: no network interface*'
         systemctl stop drmqd@node1

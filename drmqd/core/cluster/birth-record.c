@@ -30,7 +30,8 @@ birth_record_find(const struct birth_record *b, uint64_t node_id, uint64_t incar
 }
 
 static const char *const anonymous_texts[] = {
-        [ANONYMOUS_ADMIN] = "",
+        [ANONYMOUS_UNSET] = "",
+        [ANONYMOUS_ADMIN] = "admin",
         [ANONYMOUS_DATA] = "data",
         [ANONYMOUS_NONE] = "none",
 };
@@ -40,7 +41,7 @@ const char *birth_record_anonymous(const struct birth_record *b) {
 }
 
 bool birth_record_parse_anonymous(struct birth_record *b, const char *text) {
-        for (unsigned i = ANONYMOUS_ADMIN; i <= ANONYMOUS_NONE; i++)
+        for (unsigned i = ANONYMOUS_UNSET; i <= ANONYMOUS_NONE; i++)
                 if (streq(text, anonymous_texts[i])) {
                         b->anonymous = (enum anonymous_access) i;
                         return true;
@@ -81,7 +82,7 @@ static int write_membership(const struct birth_record *b, uint64_t shard, struct
 
 static void write_cluster(const struct birth_record *b, struct byte_writer *w) {
         /* This comes first, because auth_scan_log() looks only at an entry's first operation. */
-        if (b->anonymous != ANONYMOUS_ADMIN)
+        if (b->anonymous != ANONYMOUS_UNSET)
                 cluster_write_setting(w, ANONYMOUS_KEY, birth_record_anonymous(b));
         for (size_t i = 0; i < b->n_members; i++)
                 cluster_write_node(w,

@@ -22,6 +22,8 @@
 /* The voters of a first shard are the founders of lowest ID that have the role for it. If none has, any
  * founder will do until such a node joins. */
 #define BIRTH_VOTERS_MAX 5u
+/* From this level, all founders understand a record with ANONYMOUS_ADMIN. */
+#define FEATURE_LEVEL_INITIAL_ADMIN 15u
 
 struct birth_member {
         uint64_t node_id;
@@ -34,7 +36,7 @@ struct birth_record {
         uint8_t cluster_id[16];
         int64_t time_ms; /* append time of the first entries */
         uint64_t feature_level;
-        enum anonymous_access anonymous; /* ANONYMOUS_ADMIN: the setting is not logged */
+        enum anonymous_access anonymous; /* ANONYMOUS_UNSET: the setting is not logged */
         size_t n_members;
         struct birth_member members[BIRTH_MEMBERS_MAX]; /* ascending by id */
 };

@@ -219,13 +219,21 @@ static void found_if_all_agree(struct birth *b) {
                 }
         }
 
-        if (b->anonymous != ANONYMOUS_ADMIN && !b->has_secret && b->n_nodes > 1 &&
-            my_id(b) == b->nodes[0])
+        if ((b->anonymous == ANONYMOUS_DATA || b->anonymous == ANONYMOUS_NONE) && !b->has_secret &&
+            b->n_nodes > 1 && my_id(b) == b->nodes[0])
                 wait_for(b,
                          "Node %" PRIu64 " cannot bootstrap a cluster that requires logins "
                          "(auth.initial_anonymous) without a secret: give all nodes the same "
                          "cluster.secret_file, and restart them",
                          my_id(b));
+        else if (b->anonymous == ANONYMOUS_ADMIN && b->n_nodes > 1 && my_id(b) == b->nodes[0] &&
+                 common_level(b) < FEATURE_LEVEL_INITIAL_ADMIN)
+                wait_for(b,
+                         "Node %" PRIu64
+                         " cannot bootstrap a cluster with auth.initial_anonymous=admin "
+                         "below feature level %u: set auth.anonymous=admin on all nodes instead",
+                         my_id(b),
+                         FEATURE_LEVEL_INITIAL_ADMIN);
         else if (my_id(b) == b->nodes[0] && io_now(b->io) < b->found_usec)
                 wait_for(b,
                          "All nodes are up: node %" PRIu64

@@ -1329,7 +1329,12 @@ static void decision_go(struct decision *d) {
         else if (d->type == FRAME_CONFIG_CHANGE)
                 code = judge_setting(d, &w);
         else if (d->type == FRAME_ACCESS_CHANGE)
-                code = users_validate_change(b, d->message, &w, d->text, sizeof(d->text));
+                code = users_validate_change(b,
+                                             d->request ? d->request->conn : NULL,
+                                             d->message,
+                                             &w,
+                                             d->text,
+                                             sizeof(d->text));
         else if (d->type == FRAME_SHARD_CHANGE)
                 code = judge_shard_change(d, &w);
         else if (d->type == FRAME_BALANCE_CHANGE)

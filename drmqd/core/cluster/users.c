@@ -272,7 +272,37 @@ static enum drmq_error validate_outside(const struct change *c) {
         return DRMQ_ERROR_NONE;
 }
 
+static bool is_administrator(const struct access_user *u) {
+        return u && u->role == ROLE_ADMIN && !streq(u->name, JOIN_USER);
+}
+
+static bool ends_last_administrator(const struct change *c) {
+        const Drmq__Proto__AccessChangeRequest *q = c->q;
+        const bool sets_role =
+                q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_ROLE ||
+                (q->change == DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ALTER && q->sets_role);
+
+        if (!is_administrator(c->user) ||
+            (sets_role ? q->role == ROLE_ADMIN
+                       : q->change != DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_REMOVE))
+                return false;
+        MAP_FOREACH(&c->state->users, n) {
+                const struct access_user *u = CONTAINER_OF(n, struct access_user, by_name);
+
+                if (u != c->user && is_administrator(u))
+                        return false;
+        }
+        return true;
+}
+
+/* Whether the caller is on a node's Unix socket, or is an administrator without being a user. */
+static bool needs_no_user(const struct conn *c) {
+        return c && (c->principal.kind != PRINCIPAL_USER || streq(c->principal.method, "ticket") ||
+                     (c->stream && c->stream->is_local && !c->forwarded[0]));
+}
+
 enum drmq_error users_validate_change(struct broker *b,
+                                      const struct conn *caller,
                                       const Drmq__Proto__AccessChangeRequest *q,
                                       struct byte_writer *w,
                                       char *text,
@@ -316,6 +346,12 @@ enum drmq_error users_validate_change(struct broker *b,
                               DRMQ_ERROR_TOO_MANY,
                               "The cluster has reached the limit of %u users",
                               ACCESS_USERS_MAX);
+        if (ends_last_administrator(&c) && !needs_no_user(caller))
+                return reject(
+                        &c,
+                        DRMQ_ERROR_INVALID_ARGUMENT,
+                        "User %s is the last administrator. Add another one first, or do this as root on a node's Unix socket",
+                        q->user);
 
         switch (q->change) {
         case DRMQ__PROTO__ACCESS_CHANGE__ACCESS_USER_ADD:
@@ -355,7 +391,7 @@ bool users_plan_first_admin(const struct broker *b, struct byte_writer *w) {
         return true;
 }
 
-/* Without the setting, anonymous clients are administrators. That restores the cluster's original state only
+/* Without the setting, local anonymous clients are administrators. That restores the cluster's original state only
  * if it was created open, which a node knows only if it has the bootstrap entries. */
 static bool may_unset_anonymous(const struct broker *b) {
         const struct state *state = broker_metadata_state(b);
@@ -363,15 +399,18 @@ static bool may_unset_anonymous(const struct broker *b) {
 
         if (review_of(state) != REVIEW_NONE)
                 return false;
-        return b->birth_record ? b->birth_record->anonymous == ANONYMOUS_ADMIN
+        return b->birth_record ? b->birth_record->anonymous == ANONYMOUS_UNSET ||
+                                         b->birth_record->anonymous == ANONYMOUS_ADMIN
                                : !s || streq(s->value, "admin");
 }
 
 const char *users_validate_anonymous(const struct broker *b, const char *value) {
         unsigned n_nodes = 0;
 
+        if (word_is(value, "auto"))
+                return "That is the default. To return to it, run: drmqctl config unset auth.anonymous";
         if (!value[0] && !may_unset_anonymous(b))
-                return "Without this setting, anonymous clients would be administrators. If you want "
+                return "Without this setting, local anonymous clients would be administrators. If you want "
                        "that, run: drmqctl config set auth.anonymous admin";
         if (!value[0] || streq(value, "admin"))
                 return NULL;
@@ -585,6 +624,6 @@ void handle_access_list(struct request *r) {
                 response.caller_topic = grants.limit->topic;
                 response.caller_right = grants.limit->right;
         }
-        response.anonymous = (char *) anonymous_access_name(auth_anonymous(r->broker));
+        response.anonymous = (char *) anonymous_access_name(conn_anonymous(r->conn));
         request_answer(r, &response, NULL, 0, NULL, 0);
 }

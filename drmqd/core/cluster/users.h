@@ -7,8 +7,10 @@
 #include "drmqd/core/conn/request.h"
 
 /* Writes the operations for a request to @w, or nothing if the state is already as requested.
+ * @caller is NULL if the client is gone.
  * Return: DRMQ_ERROR_NONE, or the error with its message in @text. */
 enum drmq_error users_validate_change(struct broker *b,
+                                      const struct conn *caller,
                                       const Drmq__Proto__AccessChangeRequest *q,
                                       struct byte_writer *w,
                                       char *text,

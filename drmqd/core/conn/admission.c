@@ -45,7 +45,7 @@ static void end_candidacy(struct conn *c) {
 /* At the limit, the oldest connection that has yet to log in makes room, so that strangers cannot keep others
  * out by holding connections. */
 static void evict_stranger(struct broker *b) {
-        if (has_room(b) || auth_anonymous(b) != ANONYMOUS_NONE)
+        if (has_room(b) || (auth_anonymous(b) != ANONYMOUS_NONE && !auth_rejects_remote(b)))
                 return;
         LIST_FOREACH(&b->conns, c, struct conn, link)
                 if (c->is_restricted && !is_candidate(c)) {

@@ -15,6 +15,8 @@
 
 /* How long a node that has started waits to hear of a leader before it trusts its own replica. */
 #define LEADER_WAIT_USEC (5 * USEC_PER_SEC)
+/* A gateway that listens on the network logs in for a remote caller several times in this interval. */
+#define OPEN_GATEWAY_USEC USEC_PER_MINUTE
 
 static_assert(sizeof(struct scram_verifier) == ACCESS_VERIFIER_BYTES, "the state stores it");
 static_assert(_SCRAM_HASH_MAX * sizeof(struct scram_credential) == ACCESS_CREDENTIALS_BYTES,
@@ -153,6 +155,7 @@ const struct access *auth_state(const struct broker *b) {
 }
 
 const char *anonymous_access_name(enum anonymous_access value) {
+        assert(value != ANONYMOUS_UNSET);
         return value == ANONYMOUS_ADMIN ? "admin" : value == ANONYMOUS_DATA ? "data" : "none";
 }
 
@@ -160,6 +163,13 @@ enum review auth_review(const struct broker *b) {
         const enum review review = review_of(broker_metadata_state(b));
 
         return review == REVIEW_STALE && !b->auth->has_secret ? REVIEW_NONE : review;
+}
+
+static bool has_default_anonymous(const struct broker *b) {
+        for (size_t i = 0; i < b->n_settings; i++)
+                if (streq(b->settings[i].name, ANONYMOUS_KEY))
+                        return streq(b->settings[i].source, "default");
+        return false;
 }
 
 enum anonymous_access auth_anonymous(const struct broker *b) {
@@ -172,21 +182,48 @@ enum anonymous_access auth_anonymous(const struct broker *b) {
         if (c->n_setting_changes == b->n_setting_changes && b->stage != BROKER_STARTING)
                 return b->auth->anonymous;
         s = cluster_setting(c, ANONYMOUS_KEY);
+        /* The exception is the default, or a request that has waited for this entry would be denied. */
+        if (s && streq(s->value, "admin") && has_default_anonymous(b))
+                return ANONYMOUS_ADMIN;
         if (!s || streq(s->value, "admin"))
                 return b->auth->anonymous;
         return streq(s->value, "data") && b->auth->anonymous != ANONYMOUS_NONE ? ANONYMOUS_DATA
                                                                                : ANONYMOUS_NONE;
 }
 
+void auth_note_open_gateway(struct broker *b) {
+        b->auth->open_gateway_usec = usec_add(io_now(b->io), OPEN_GATEWAY_USEC);
+}
+
+static bool admits_remote(const struct broker *b) {
+        const enum anonymous_access anonymous = auth_anonymous(b);
+
+        return anonymous == ANONYMOUS_ADMIN || anonymous == ANONYMOUS_DATA;
+}
+
+static bool has_open_port(const struct broker *b) {
+        return b->auth->is_reachable && !b->auth->requires_certificate && admits_remote(b);
+}
+
 bool auth_is_open(const struct broker *b) {
-        return b->auth->is_reachable && !b->auth->requires_certificate &&
-               auth_anonymous(b) != ANONYMOUS_NONE;
+        if (!admits_remote(b))
+                return false;
+        LIST_FOREACH(&b->conns, c, struct conn, link)
+                if (c->has_remote_caller)
+                        return true;
+        return has_open_port(b) || io_now(b->io) < b->auth->open_gateway_usec;
+}
+
+bool auth_rejects_remote(const struct broker *b) {
+        return b->auth->is_reachable && auth_anonymous(b) == ANONYMOUS_UNSET;
 }
 
 bool auth_is_in_use(const struct broker *b) {
+        const enum anonymous_access anonymous = auth_anonymous(b);
+
         return auth_state(b)->version > 0 || b->auth->log_has_changes ||
-               b->auth->first_admin[0] != '\0' || issuer_is_set(b) ||
-               auth_anonymous(b) != ANONYMOUS_ADMIN;
+               b->auth->first_admin[0] != '\0' || issuer_is_set(b) || anonymous == ANONYMOUS_DATA ||
+               anonymous == ANONYMOUS_NONE;
 }
 
 bool auth_may_be_stale(const struct broker *b) {
@@ -286,7 +323,7 @@ void auth_find_problems(const struct broker *b, struct problem_list *l) {
 }
 
 static void warn_if_open(struct broker *b) {
-        const bool is_open = auth_is_open(b);
+        const bool is_open = has_open_port(b);
 
         if (is_open && !b->auth->has_warned)
                 trace(b->tracer,

@@ -58,7 +58,8 @@ struct auth {
         bool log_has_changes; /* at the start, unapplied entries concerned access */
         bool has_warned;      /* that the node is open */
         bool has_warned_of_review;
-        usec_t serving_usec; /* when it began to serve; 0: not yet */
+        usec_t open_gateway_usec; /* until then, a gateway counts as reachable from other machines */
+        usec_t serving_usec;      /* when it began to serve; 0: not yet */
         uint64_t seen_version;
         enum anonymous_access seen_anonymous;
 
@@ -86,11 +87,19 @@ enum review auth_review(const struct broker *b);
 #define LOGINS_SUSPENDED                                                                           \
         "Logins are suspended because a repair may have lost changes to users. An administrator "  \
         "must review them; see the node's log"
-/* The value of auth.anonymous that is in force. */
+/* The value of auth.anonymous that is in force. For a connection, use conn_anonymous(). */
 enum anonymous_access auth_anonymous(const struct broker *b);
 const char *anonymous_access_name(enum anonymous_access value);
-/* Whether other machines can use the node without a login. */
+/* Whether other machines can use the node without a login, directly or through a gateway. */
 bool auth_is_open(const struct broker *b);
+/* Call it for each login with LoginRequest.is_remote. */
+void auth_note_open_gateway(struct broker *b);
+/* Whether auth.anonymous is unset on a node that other machines can reach. */
+bool auth_rejects_remote(const struct broker *b);
+/* Follows the denial of a client for which conn_is_stranger() is true. */
+#define OPEN_ADVICE                                                                                \
+        "While auth.anonymous is unset, only local clients need no login. To let everybody in, "   \
+        "run on the node: drmqctl config set auth.anonymous admin"
 /* Whether there is any sign that the cluster uses access control. */
 bool auth_is_in_use(const struct broker *b);
 /* Whether this node's replica of shard 0 may be missing changes from before the node started. */

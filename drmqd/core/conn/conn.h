@@ -156,6 +156,7 @@ struct conn {
         struct user_load *user_load; /* NULL: nothing has been counted yet */
         char client_name[64];
         char forwarded[64];     /* see struct acl_client; empty: the client is not a gateway */
+        bool has_remote_caller; /* a gateway has set LoginRequest.is_remote */
         bool takes_hints;       /* a gateway that reads the hints of a LoginResponse */
         bool knows_host_denies; /* there were some when it logged in */
 

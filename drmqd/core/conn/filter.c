@@ -192,6 +192,18 @@ static bool sees_user(const struct view *v, const char *line, size_t n) {
         return memmem(line, n, own, strlen(own));
 }
 
+/* Whether the sample counts all topics or partitions, of which the client may see only some. */
+static bool counts_topics(const char *line) {
+        static const char *const starts[] = { "drmq_topics ",
+                                              "drmq_partitions ",
+                                              "drmq_limit_used{limit=\"limits.partitions\"" };
+
+        for (size_t i = 0; i < ELEMENTSOF(starts); i++)
+                if (strncmp(line, starts[i], strlen(starts[i])) == 0)
+                        return true;
+        return false;
+}
+
 static void filter_metrics(const struct view *v, Drmq__Proto__MetricsResponse *m) {
         char *out = v->filter->text = mem_alloc(strlen(m->text) + 1);
 
@@ -203,7 +215,8 @@ static void filter_metrics(const struct view *v, Drmq__Proto__MetricsResponse *m
                 size_t n = strcspn(line, "\n");
 
                 n += line[n] == '\n';
-                if (sees_user(v, line, n) && sees_label(v, line, n, "topic=\"", RESOURCE_TOPIC) &&
+                if (!counts_topics(line) && sees_user(v, line, n) &&
+                    sees_label(v, line, n, "topic=\"", RESOURCE_TOPIC) &&
                     sees_label(v, line, n, "group=\"", RESOURCE_GROUP)) {
                         memcpy(out, line, n);
                         out += n;
@@ -219,7 +232,8 @@ static void add_ticket(struct filter *f, struct conn *c, Drmq__Proto__MetadataRe
         const struct broker *b = c->broker;
 
         if (!c->stream->is_local || c->principal.has_logged_in || !b->auth->has_secret ||
-            m->n_node < 2 || (!auth_is_in_use(b) && !b->auth->requires_certificate))
+            m->n_node < 2 ||
+            (!auth_is_in_use(b) && !auth_rejects_remote(b) && !b->auth->requires_certificate))
                 return;
 
         f->text = mem_alloc(TICKET_NAME_BYTES + TICKET_PASSWORD_BYTES);

@@ -72,6 +72,7 @@ struct grants owner_grants(const struct broker *b, struct owner o) {
                                     .role = ROLE_ADMIN,
                                     .role_rights = UINT_MAX };
         const bool is_anonymous = o.kind == SCHEDULE_OWNER_ANONYMOUS;
+        const enum anonymous_access anonymous = admitted_anonymous(b, o.name);
         const struct acls *acls = &auth_state(b)->acls;
         struct acl_client client = {
                 .user = is_anonymous ? "ANONYMOUS" : o.name,
@@ -90,16 +91,15 @@ struct grants owner_grants(const struct broker *b, struct owner o) {
                 if (auth_review(b) == REVIEW_USERS)
                         return (struct grants){};
                 g = user_grants(u);
-        } else if (is_anonymous && auth_anonymous(b) == ANONYMOUS_NONE && o.subject &&
+        } else if (is_anonymous && anonymous == ANONYMOUS_NONE && o.subject &&
                    auth_review(b) != REVIEW_USERS &&
                    (acls_name(acls, ACL_ALLOW, o.subject) ||
                     acls_name(acls, ACL_ALLOW, o.kafka_subject))) {
                 g = user_grants(NULL);
                 client.user = TAKE_PTR(client.subject);
-        } else if (is_anonymous ? auth_anonymous(b) == ANONYMOUS_NONE
-                                : o.kind != SCHEDULE_OWNER_LOCAL)
+        } else if (is_anonymous ? anonymous == ANONYMOUS_NONE : o.kind != SCHEDULE_OWNER_LOCAL)
                 return (struct grants){};
-        else if (auth_anonymous(b) == ANONYMOUS_ADMIN)
+        else if (anonymous == ANONYMOUS_ADMIN)
                 return all;
 
         issuer_set_groups(b, &client, o.groups);

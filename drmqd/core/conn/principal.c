@@ -331,6 +331,45 @@ const char *conn_transport_error(const struct conn *c) {
                                : NULL;
 }
 
+bool conn_is_loopback(const struct conn *c) {
+        const char *address = conn_address(c);
+
+        return streq(address, "local") || strncmp(address, "127.", 4) == 0 ||
+               strncmp(address, "[::1]:", 6) == 0;
+}
+
+static bool is_remote(const struct conn *c) {
+        /* A gateway says where only its anonymous callers are. */
+        if (c->has_remote_caller || (c->takes_hints && c->principal.kind != PRINCIPAL_ANONYMOUS))
+                return true;
+        return !conn_is_loopback(c) && (c->stream->remote[0] || c->broker->auth->is_reachable);
+}
+
+enum anonymous_access admitted_anonymous(const struct broker *b, const char *name) {
+        const enum anonymous_access anonymous = auth_anonymous(b);
+
+        if (anonymous != ANONYMOUS_UNSET)
+                return anonymous;
+        /* Only its ACLs have admitted a client with such a name: see name_after_subject(). */
+        return strchr(name, '=') ? ANONYMOUS_NONE : ANONYMOUS_ADMIN;
+}
+
+enum anonymous_access conn_anonymous(const struct conn *c) {
+        const struct broker *b = c->broker;
+
+        if (auth_anonymous(b) != ANONYMOUS_UNSET || (c->protocol && c->protocol->is_guest))
+                return admitted_anonymous(b, c->principal.name);
+        return is_remote(c) || (b->auth->requires_certificate && c->stream && !c->stream->is_local)
+                       ? ANONYMOUS_NONE
+                       : ANONYMOUS_ADMIN;
+}
+
+bool conn_is_stranger(struct conn *c) {
+        return c->principal.kind == PRINCIPAL_ANONYMOUS &&
+               auth_anonymous(c->broker) == ANONYMOUS_UNSET && is_remote(c) &&
+               !conn_transport_error(c) && !conn_grants(c).is_admitted;
+}
+
 const char *conn_tls_ca(const struct conn *c) {
         return c && c->stream && c->stream->is_local ? c->broker->auth->local_ca ?: "" : "";
 }
@@ -365,7 +404,7 @@ const char *grants_groups_note(const struct grants *g, char dest[static GROUPS_N
 }
 
 static struct grants grants_without_acls(struct conn *c) {
-        const enum anonymous_access anonymous = auth_anonymous(c->broker);
+        enum anonymous_access anonymous;
         const struct access_user *u;
 
         if (c->principal.kind == PRINCIPAL_ANONYMOUS || c->principal.kind == PRINCIPAL_LOCAL)
@@ -377,6 +416,7 @@ static struct grants grants_without_acls(struct conn *c) {
         case PRINCIPAL_OWNER:
                 return grants_of(ROLE_ADMIN, 0, NULL);
         case PRINCIPAL_LOCAL:
+                anonymous = admitted_anonymous(c->broker, c->principal.name);
                 return grants_of(
                         anonymous == ANONYMOUS_ADMIN ? ROLE_ADMIN : ROLE_MONITOR, RIGHTS_ALL, NULL);
         case PRINCIPAL_METRICS:
@@ -388,6 +428,7 @@ static struct grants grants_without_acls(struct conn *c) {
                 u = valid_user(c);
                 return u ? login_grants(c, u) : (struct grants){ 0 };
         case PRINCIPAL_ANONYMOUS:
+                anonymous = conn_anonymous(c);
                 if (anonymous == ANONYMOUS_NONE || conn_transport_error(c))
                         break;
                 return grants_of(anonymous == ANONYMOUS_ADMIN ? ROLE_ADMIN : ROLE_USER,

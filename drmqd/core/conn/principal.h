@@ -21,8 +21,10 @@
  *  I5  Rights on a topic do not reach a dead-letter topic that is left from an earlier topic of that name.
  */
 
+#include "drmqd/core/node/config.h"
 #include "state/cluster/access.h"
 
+struct broker;
 struct conn;
 
 enum principal_kind {
@@ -103,6 +105,15 @@ const char *right_verb(unsigned right);
 /* Returns the error message for a client without the TLS or the certificate that the node requires, or else NULL.
  * A cluster node needs a plain port for the other nodes. A ticket stands in for a certificate. */
 const char *conn_transport_error(const struct conn *c);
+/* Whether the client uses a Unix socket or a loopback address. */
+bool conn_is_loopback(const struct conn *c);
+/* The value of auth.anonymous for this connection. It is never ANONYMOUS_UNSET. */
+enum anonymous_access conn_anonymous(const struct conn *c);
+/* Whether the client is anonymous, and is not admitted because it is remote while auth.anonymous is unset. */
+bool conn_is_stranger(struct conn *c);
+/* The value of auth.anonymous for an anonymous client called @name that a node has admitted, earlier or elsewhere.
+ * It is never ANONYMOUS_UNSET. */
+enum anonymous_access admitted_anonymous(const struct broker *b, const char *name);
 /* Returns tls.ca_file's content for a client of the Unix socket, and otherwise "". @c may be NULL. */
 const char *conn_tls_ca(const struct conn *c);
 #define CERTIFICATE_NOTE_MAX 200u

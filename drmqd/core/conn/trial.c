@@ -170,6 +170,7 @@ static void follow_settings(struct broker *b) {
         if (text)
                 b->auth->anonymous = word_is(text, "admin")  ? ANONYMOUS_ADMIN
                                      : word_is(text, "data") ? ANONYMOUS_DATA
+                                     : word_is(text, "auto") ? ANONYMOUS_UNSET
                                                              : ANONYMOUS_NONE;
         b->partitions_max = setting_number(b, "limits.partitions", b->partitions_max);
         b->batch_bytes_max = setting_number(b, "limits.batch_size", b->batch_bytes_max);

@@ -63,6 +63,12 @@ static void conn_dispatch(struct request *r) {
         const struct request_type *t = request_type_find(r->type);
         const bool is_known = t && t->client;
 
+        /* The cluster that this node is about to create or join may be open. */
+        if (is_known && r->conn && r->broker->stage == BROKER_STARTING && r->type != FRAME_LOGIN &&
+            conn_is_stranger(r->conn)) {
+                reject_starting(r);
+                return;
+        }
         if (is_known && r->conn && !request_permit(r, conn_dispatch))
                 return;
 

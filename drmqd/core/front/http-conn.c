@@ -56,16 +56,17 @@ static int conn_http_send_line(struct conn *c, unsigned status, const char *line
         return conn_http_send(c, status, text, strlen(text));
 }
 
+#define NEEDS_LOGIN                                                                                \
+        "User anonymous may not read the metrics. Send a bearer token (drmqctl tokens create, or " \
+        "auth.metrics_token_file), or use Basic authentication"
+
 static int conn_http_send_error(struct conn *c, const Drmq__Proto__Error *e) {
         switch (e->code) {
         case DRMQ_ERROR_NOT_PERMITTED:
                 if (c->principal.has_logged_in)
                         return conn_http_send_line(c, 403, e->text);
-                return conn_http_send_line(c,
-                                           401,
-                                           "User anonymous may not read the metrics. Send a bearer "
-                                           "token (drmqctl tokens create, or "
-                                           "auth.metrics_token_file), or use Basic authentication");
+                return conn_http_send_line(
+                        c, 401, conn_is_stranger(c) ? NEEDS_LOGIN ". " OPEN_ADVICE : NEEDS_LOGIN);
         case DRMQ_ERROR_LOGIN_FAILED:
                 return conn_http_send_line(c, 401, e->text);
         case DRMQ_ERROR_LOGIN_THROTTLED:

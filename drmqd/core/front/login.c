@@ -120,13 +120,6 @@ static int local_hash(struct broker *b, const char *text, uint8_t ret[static AUT
         return auth_hmac_sha256(b->auth->local_key, AUTH_PROOF_BYTES, text, strlen(text), ret);
 }
 
-static bool is_loopback(const struct conn *c) {
-        const char *address = conn_address(c);
-
-        return c->stream->is_local || strncmp(address, "127.", 4) == 0 ||
-               strncmp(address, "[::1]:", 6) == 0 || strncmp(address, "[::ffff:127.", 12) == 0;
-}
-
 /* The time until which the failures of @user from this host have used up the allowance. Users and hosts
  * (@user is NULL) each have half of the slots. */
 static usec_t *throttle_slot(struct conn *c, const char *user) {
@@ -151,7 +144,7 @@ static usec_t throttle_delay(struct conn *c, const char *user) {
                 usec_sub(*throttle_slot(c, user), now + USER_BURST * USER_INTERVAL_USEC);
 
         /* All callers of a gateway on this machine share its address. */
-        if (is_loopback(c))
+        if (conn_is_loopback(c))
                 return delay;
         return MAX(delay, usec_sub(*throttle_slot(c, NULL), now + HOST_BURST * HOST_INTERVAL_USEC));
 }
@@ -357,7 +350,8 @@ static void start_plain(struct request *r, ProtobufCBinaryData data) {
         struct login_state *l = c->login;
         const bool is_valid = plain_parse(data.data, data.len, l->user, l->password) >= 0;
 
-        if (!c->stream->is_encrypted && !c->stream->is_local && !(r->is_probe && is_loopback(c))) {
+        if (!c->stream->is_encrypted && !c->stream->is_local &&
+            !(r->is_probe && conn_is_loopback(c))) {
                 audit_failed_login(c, l->user, l->mechanism, "the connection is not encrypted");
                 fail(r,
                      DRMQ_ERROR_NOT_PERMITTED,
@@ -504,6 +498,9 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
 
         conn_set_client_name(c, q->client_name);
         c->takes_hints = q->forwarded_for[0];
+        c->has_remote_caller = q->is_remote;
+        if (q->is_remote)
+                auth_note_open_gateway(r->broker);
         /* With its own login, a gateway does not say for whom it acts. */
         if (c->takes_hints || streq(q->client_name, "drmq-gateway"))
                 (void) snprintf(c->forwarded,

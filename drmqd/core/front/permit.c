@@ -74,7 +74,16 @@ static void report_denial(const struct check *k, const char *operation, char *te
                 audit_denial(k->conn, operation, what);
         describe_denial(k, is_named, what, sizeof(what));
 
-        if (login_may_help(k->conn))
+        if (conn_is_stranger(k->conn) && !conn_certificate_note(k->conn, note)[0])
+                (void) snprintf(
+                        text,
+                        PERMIT_TEXT_MAX,
+                        "User anonymous may not %.200s. " OPEN_ADVICE "%s",
+                        what,
+                        login_may_help(k->conn)
+                                ? ""
+                                : ". Log in with DRMQ_USER and DRMQ_PASSWORD_FILE. An administrator creates a login with: drmqctl users add NAME");
+        else if (login_may_help(k->conn))
                 (void) snprintf(text, PERMIT_TEXT_MAX, "User anonymous may not %s", what);
         else if (is_denied_for_unknown_groups(k, groups_note))
                 (void) snprintf(text,
@@ -245,8 +254,10 @@ static bool is_about_layout(const struct request *r) {
                r->type == FRAME_WATCH || (r->type == FRAME_METADATA && r->frame.header.size == 0);
 }
 
+/* A stranger waits too, because the cluster may have been opened without this node's knowledge. */
 static bool must_wait(const struct request *r) {
-        return permit_must_wait(r->conn) && (auth_is_in_use(r->broker) || !is_about_layout(r));
+        return permit_must_wait(r->conn) &&
+               (auth_is_in_use(r->broker) || !is_about_layout(r) || conn_is_stranger(r->conn));
 }
 
 bool permit_await_current(struct request *r, void (*resume)(struct request *r)) {

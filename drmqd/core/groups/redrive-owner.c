@@ -37,11 +37,14 @@ const char *redrive_set_owner(const struct broker *b,
         if (!queue_config_string(d->configs, QUEUE_DEAD_TARGET, target, sizeof(target)))
                 return NULL;
 
+        /* A subject can have spaces, so only its sign is kept: see admitted_anonymous(). */
         length = (size_t) snprintf(line,
                                    sizeof(line),
                                    QUEUE_DEAD_OWNER "=%c:%.128s",
                                    '0' + (int) o.kind,
-                                   o.kind == SCHEDULE_OWNER_ANONYMOUS ? "" : o.name);
+                                   o.kind != SCHEDULE_OWNER_ANONYMOUS ? o.name
+                                   : strchr(o.name, '=')              ? "="
+                                                                      : "");
         if (o.groups) {
                 line[length++] = ' ';
                 base64_write(line + length, o.groups, strlen(o.groups));

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "drmqd/core/conn/audit.h"
+#include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/front/permit.h"
 #include "drmqd/core/kafka/lookup.h"
@@ -123,7 +124,9 @@ static int admit(struct kafka_call *call) {
                 audit_denial(call->conn,
                              call->api->wire.name,
                              g.is_admitted ? "administer the cluster"
-                                           : "use the Kafka protocol without a SASL login");
+                             : conn_is_stranger(call->conn)
+                                     ? "use the Kafka protocol without a SASL login. " OPEN_ADVICE
+                                     : "use the Kafka protocol without a SASL login");
                 return -EACCES;
         }
         if (call->conn->is_over_quota)

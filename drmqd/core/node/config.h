@@ -78,6 +78,7 @@ struct broker_listener {
 
 /* The rights of a client without a login. */
 enum anonymous_access {
+        ANONYMOUS_UNSET, /* ANONYMOUS_ADMIN for local clients, and ANONYMOUS_NONE for others */
         ANONYMOUS_ADMIN, /* everything */
         ANONYMOUS_DATA,  /* read and write all topics, in any group */
         ANONYMOUS_NONE,

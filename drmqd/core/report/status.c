@@ -65,6 +65,21 @@ static void fill_window(const struct keys *ks, int64_t now_ms, Drmq__Proto__Dedu
         a->n_evicted = ks->n_evicted;
 }
 
+/* Counts only the topics that the client may see. */
+static void count_topics(const struct request *r, Drmq__Proto__StatusResponse *answer) {
+        const struct grants g = r->conn ? conn_grants(r->conn) : (struct grants){};
+
+        MAP_FOREACH(&broker_metadata_state(r->broker)->topics, n) {
+                const struct topic *t = CONTAINER_OF(n, struct topic, by_name);
+
+                if (r->conn && !(g.rights & RIGHT_DESCRIBE) &&
+                    !(grants_rights(&g, RESOURCE_TOPIC, t->name) & RIGHT_DESCRIBE))
+                        continue;
+                answer->n_topics += !name_is_internal(t->name);
+                answer->n_partitions += t->n_partitions;
+        }
+}
+
 void handle_status(struct request *r) {
         struct broker *b = r->broker;
         const struct node_identity *id = datadir_identity(b->datadir);
@@ -106,9 +121,7 @@ void handle_status(struct request *r) {
         /* 0: unknown */
         (void) io_space(b->io, answer.data_dir, &answer.disk_free_bytes, &answer.disk_total_bytes);
         answer.n_connections = b->n_conns;
-        MAP_FOREACH(&broker_metadata_state(b)->topics, n)
-                answer.n_topics += !name_is_internal(CONTAINER_OF(n, struct topic, by_name)->name);
-        answer.n_partitions = broker_metadata_state(b)->topic_partitions.n_nodes;
+        count_topics(r, &answer);
         answer.memory_bytes = mem_bytes();
         if (b->events->on_usage)
                 b->events->on_usage(b->userdata, &usage);
@@ -118,7 +131,8 @@ void handle_status(struct request *r) {
         answer.request_bytes_used = b->requests.used_bytes + b->small_requests.used_bytes;
         answer.request_bytes_limit = b->requests.limit_bytes;
         answer.pid = b->pid;
-        answer.anonymous = (char *) anonymous_access_name(auth_anonymous(b));
+        answer.anonymous = (char *) anonymous_access_name(r->conn ? conn_anonymous(r->conn)
+                                                                  : admitted_anonymous(b, ""));
         answer.is_open = auth_is_open(b);
         broker_security_problems(b, &security);
         if (security.n > 0)

@@ -55,7 +55,7 @@ END
         done
         # Only the requests that demonstrate an error fail, and no guide leaves a setting behind.
         [ "$(grep '"retriable"' <<<"$output" | grep -oE '"status":[0-9]+' | cut -d : -f 2 | xargs)" = '404 401 403' ]
-        shows 'cluster settings: [auth.anonymous=admin]'
+        shows 'cluster settings: []'
 }
 
 @test "make run shows the compiler's output if the build fails" {

@@ -97,6 +97,7 @@ TEST(a_node_that_others_can_reach_lets_nobody_in_without_a_secret) {
 
         broker_fixture_init(&f, 3);
         f.config.must_have_secret = true;
+        f.config.anonymous = ANONYMOUS_ADMIN;
         broker_fixture_start(&f);
         broker_client_connect(&c, &f);
         send_hello(&c, &f);
