@@ -243,15 +243,22 @@ search_batch(struct timestamp_search *t, const struct batch_view *v, size_t *cos
 
         r = batch_iterator_init(&it, v, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
         *cost_bytes += r < 0 ? TIMESTAMP_JOB_BYTES : it.decompressed.size;
-        while (r >= 0 && (r = batch_iterator_next(&it, &record)) > 0)
-                if ((uint64_t) record.offset >= t->offset && record.timestamp_ms >= t->time_ms) {
+        while (r >= 0 && (r = batch_iterator_next(&it, &record)) > 0) {
+                if ((uint64_t) record.offset < t->offset)
+                        continue;
+                t->highest_ms = MAX(t->highest_ms, record.timestamp_ms);
+                if (record.timestamp_ms >= t->time_ms) {
                         t->offset = (uint64_t) record.offset;
                         t->found_ms = record.timestamp_ms;
                         return 0;
                 }
+        }
         /* A batch that cannot be opened matches as a whole. The consumer will report it. */
-        if (r < 0 && r != -ENOMEM)
-                t->found_ms = v->max_timestamp_ms;
+        if (r < 0 && r != -ENOMEM) {
+                t->highest_ms = MAX(t->highest_ms, v->max_timestamp_ms);
+                if (v->max_timestamp_ms >= t->time_ms)
+                        t->found_ms = v->max_timestamp_ms;
+        }
         return r == -ENOMEM ? r : 0;
 }
 
@@ -288,9 +295,12 @@ static int search_read(struct timestamp_search *t, size_t *cost_bytes) {
                 is_live = r >= 0 && v.n_records > 0 && (expires_ms <= 0 || expires_ms > t->now_ms);
                 if (is_live) {
                         t->span.highest_ms = MAX(t->span.highest_ms, v.max_timestamp_ms);
-                        t->highest_ms = MAX(t->highest_ms, v.max_timestamp_ms);
-                        if (v.max_timestamp_ms >= t->time_ms)
+                        /* The header of a batch that is partly deleted may have the timestamp of a deleted message. */
+                        if (v.max_timestamp_ms >= t->time_ms ||
+                            (t->wants_highest && slices[i].base_offset < t->offset))
                                 r = search_batch(t, &v, cost_bytes);
+                        else
+                                t->highest_ms = MAX(t->highest_ms, v.max_timestamp_ms);
                 }
                 if (r < 0 || t->found_ms >= 0)
                         return MIN(r, 0);

@@ -258,6 +258,25 @@ TEST(the_highest_timestamp_is_not_that_of_an_expired_message) {
         end(&n);
 }
 
+TEST(the_highest_timestamp_is_not_that_of_a_purged_message_in_the_first_batch) {
+        for (unsigned is_stored = 0; is_stored <= 1; is_stored++) {
+                unsigned n_purged_highest = 0;
+                struct node n;
+
+                begin(&n, 1);
+                append(&n, BATCH_MESSAGES, 0);
+                if (is_stored)
+                        move_to_store(&n);
+                for (unsigned i = 0; i < PARTITIONS; i++) {
+                        n_purged_highest += expected_offset(&n, i, HIGHEST) < BATCH_MESSAGES - 1;
+                        purge(&n, i, BATCH_MESSAGES - 1);
+                }
+                ASSERT_GT(n_purged_highest, 0u);
+                ASSERT_EQ(search_all(&n, HIGHEST), 0);
+                end(&n);
+        }
+}
+
 TEST(the_highest_timestamp_is_not_that_of_a_later_or_a_compacted_message) {
         const struct timestamp_span later = { .first = 0, .end = MESSAGES + 1, .highest_ms = 9000 };
         const struct timestamp_span compacted = { .first = 0, .end = MESSAGES, .highest_ms = 9000 };
