@@ -1571,7 +1571,7 @@ int drmq_group_pause(drmq_client *c, const char *group, const char *topic, bool 
 /* Members that are still there make it anew, and so does who reads alone with his next commit. */
 int drmq_group_delete(drmq_client *c, const char *group, const char *topic);
 /* Lets it go on elsewhere; what members have is theirs no more (-ESTALE). Where it reads alone its
- * position is set, in all partitions; who reads now does not notice, and commits over it. @partition: or
+ * position is set, in all partitions; -EBUSY another client's consumer is running. @partition: or
  * DRMQ_PARTITION_ANY. @from: DRMQ_FROM_BEGINNING, _END, _OFFSET, _LAST or _TIME; an offset that is not
  * there stands for the nearest one that is. -ENXIO no such partition; -ERANGE the offset is past the end,
  * and the topic has DRMQ_CLEANUP_ACKED. */

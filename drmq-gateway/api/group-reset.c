@@ -4,6 +4,7 @@
 
 #include <inttypes.h>
 
+#include "api/groups/standalone.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "cli/where.h"
@@ -192,7 +193,9 @@ static int reset_group(struct http_request *q, drmq_client *c) {
                                  n);
 
         r = check_no_ordered_members(q, c, group, q->topic);
-        if (r >= 0 && !is_dry_run)
+        if (r >= 0 && is_dry_run)
+                r = client_check_no_consumers(c, group, q->topic);
+        else if (r >= 0)
                 r = drmq_group_reset(c, group, q->topic, (uint32_t) partition, where, value);
         return r < 0 ? r : reply_with_moves(q, moves, n, partition);
 }
@@ -207,7 +210,9 @@ static int delete_group(struct http_request *q, drmq_client *c) {
 
         if (http_query_allow(q, "topic") < 0 || read_group(q, &group) < 0)
                 return -EINVAL;
-        r = list_queues(c, group, &queues, &n);
+        r = client_check_no_consumers(c, group, topic);
+        if (r >= 0)
+                r = list_queues(c, group, &queues, &n);
         if (r < 0)
                 return r;
         /* A member would create the group again at once, and start from the beginning. */

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <unistd.h>
 
+#include "api/groups/standalone.h"
 #include "api/jobs/unjoined.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -872,9 +873,10 @@ static int check_deserted(const struct view *v, const char *group, const char *t
         size_t n;
         int r;
 
-        r = drmq_groups(v->client, group, /* with_members= */ true, &infos, &n);
-        if (r == -ENOENT ||
-            r == -EINVAL) /* perhaps it reads alone: nobody knows whether it does now */
+        r = client_check_no_consumers(v->client, group, topic);
+        if (r >= 0)
+                r = drmq_groups(v->client, group, /* with_members= */ true, &infos, &n);
+        if (r == -ENOENT || r == -EINVAL)
                 return 0;
         if (r < 0)
                 return connect_error(v->client, r, "Cannot delete group %s", group);
@@ -1024,10 +1026,14 @@ static int groups_commit(char **args, size_t n_args, void *userdata) {
         r = parse_offset(args[2], &offset);
         if (r == 0)
                 r = find_partition(v, args[1], &partition);
+        if (r == 0)
+                r = ordered_group_check_empty(v, "commit for", args[0], args[1]);
         if (r != 0)
                 return r;
 
-        r = drmq_consumer_new(v->client, &k);
+        r = client_check_no_consumer(v->client, args[0], args[1], partition);
+        if (r >= 0)
+                r = drmq_consumer_new(v->client, &k);
         if (r >= 0)
                 r = drmq_consumer_set_group(k, args[0]);
         if (r >= 0)
@@ -1113,8 +1119,8 @@ const struct verb groups_verbs[] = {
           "move a group to another offset",
           groups_reset,
           .example = "groups reset billing orders --to -1h",
-          .details = "All current leases are revoked. Stop a standalone consumer first, or its "
-                     "next commit will overwrite the new offset.",
+          .details = "All current leases are revoked. A standalone consumer or an ordered group "
+                     "must be stopped first.",
           .options = reset_options },
         { "groups ack",
           "LEASE...",

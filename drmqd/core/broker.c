@@ -74,6 +74,7 @@
 #include "drmqd/core/service/schedules/scheduler.h"
 #include "drmqd/core/service/send-queue.h"
 #include "drmqd/core/service/steps/runner.h"
+#include "drmqd/core/service/groups/standalones.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/transactions/transactions.h"
 #include "log/journal/journal.h"
@@ -257,7 +258,7 @@ static void broker_advance_stop(struct broker *b) {
                 if (!b->has_handed_over)
                         return;
                 if (b->topics_are_changing || !list_is_empty(&b->all_fetches) ||
-                    !list_is_empty(&b->all_queries))
+                    !list_is_empty(&b->all_queries) || !list_is_empty(&b->counting_purges))
                         return;
 
                 b->stage = BROKER_CHECKPOINTING;
@@ -1037,6 +1038,7 @@ int broker_new(struct io *io,
         list_init(&b->waiting_jobs);
         list_init(&b->stalled_fetches);
         list_init(&b->all_queries);
+        list_init(&b->counting_purges);
         list_init(&b->openings);
         list_init(&b->rejects);
         list_init(&b->job_calls);
@@ -1189,6 +1191,8 @@ struct broker *broker_free(struct broker *b) {
         b->peers = peers_free(b->peers);
         fetch_free_all(b);
         offsets_free_all(b);
+        purges_free_all(b);
+        standalones_free(b);
         produce_openings_free(b);
         ordered_rejects_free(b);
         job_calls_free(b);

@@ -713,6 +713,7 @@ static int committed_each(drmq_consumer *k,
         m.group = k->group;
         m.partition_id = &id;
         m.n_partition_id = 1;
+        m.is_inquiry = true;
         return client_call_to(k->client, shard, FRAME_POSITION_FETCH, &m, on_committed, c);
 }
 

@@ -130,6 +130,24 @@ END
         done
 }
 
+@test "a running standalone consumer is neither reset nor deleted" {
+        local pid
+
+        drmq-send running one two
+        drmqctl groups commit alone running 1
+        timeout 60 drmq-recv running --single -g alone -n 2 >"$BATS_TEST_TMPDIR/read" 3>&- &
+        pid=$!
+        wait_until grep -q two "$BATS_TEST_TMPDIR/read"
+        for is_dry_run in true false; do
+                http POST /consumer-groups/alone/topics/running/reset -d "{\"to\":0,\"dry_run\":$is_dry_run}"
+                problem 409 'standalone consumer is running'
+        done
+        http DELETE /consumer-groups/alone
+        problem 409 'standalone consumer is running'
+        drmq-send running three
+        wait "$pid"
+}
+
 @test "a group with members is neither reset nor deleted, and an offset needs its partition" {
         drmqctl topics create wide --partitions 2
         http POST /consumer-groups/busy/topics/wide/partitions/0/commit -d '{"offset":0}'

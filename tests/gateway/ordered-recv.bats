@@ -115,6 +115,9 @@ send_keyed() { # FIRST LAST
         says 'stop them first'
         run_timeout drmqctl groups reset "$group" "$topic" --to end --yes
         expect 1
+        run_timeout drmqctl groups commit "$group" "$topic" 0
+        expect 1
+        says 'stop them first'
         drmq-send "$topic" x
         wait_until described '.lag == 0 and .positions[0].position == 1'
         run_timeout drmq-recv "$topic" -g "$group" -e

@@ -119,6 +119,19 @@ holds() { # TEXT TOPIC [OPTION OF drmq-recv]...
         wait_until is_erased
 }
 
+@test "a purge counts only the messages that compaction has left" {
+        cluster_start 1
+        drmqctl topics create prices --cleanup compact
+        updates 1000 | drmq-send prices -K : -z zstd --batch 4K
+        drmqctl clean --wait
+        seq -f 'late%.0f:v' 5 | drmq-send prices -K :
+
+        for before in 4 500 995 1002 1005; do
+                expected=$(contents prices | awk -v before="$before" '$1 < before' | wc -l)
+                [ "$(drmqctl topics purge prices --before "$before" --yes --json | jq .purged)" -eq "$expected" ]
+        done
+}
+
 @test "more keys than fit into memory take several passes" {
         cluster_start 1 --set log.compact_memory=1M
         drmqctl topics create many --cleanup compact --partitions 3

@@ -155,6 +155,8 @@ struct broker {
         struct list all_queries;         /* offsets.c */
         struct timestamps *timestamps;   /* timestamp-spans.c */
         struct start_notes *start_notes; /* group-starts.c */
+        struct standalones *standalones; /* standalones.c */
+        struct list counting_purges;     /* purge.c */
         struct list openings;            /* produce-open.c */
         struct send_queue *send_queues;  /* service/send-queue.h */
         uint64_t n_queued_sends, n_shed_sends;

@@ -99,6 +99,7 @@ void job_calls_free(struct broker *b);
 
 /* offsets.c */
 void offsets_free_all(struct broker *b);
+void purges_free_all(struct broker *b);
 
 /* topics.c */
 /* Drops, on the data shard, what shard 0 no longer knows: a delete that a crash interrupted. */

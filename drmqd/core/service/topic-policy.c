@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/service/topic-policy.h"
 
-#include <inttypes.h>
-
-#include "base/alloc.h"
 #include "base/messages.h"
 #include "base/settings.h"
 #include "drmqd/core/cold/control.h"
@@ -249,90 +246,4 @@ int policy_reset_offsets(struct broker *b, struct shard *s, uint64_t partition_i
                         r = reset_offset(b, s, position, p ? p->first_offset : 0);
         }
         return r;
-}
-
-/* ---- Purge ---- */
-
-struct purge {
-        struct waiter waiter;
-        struct request *request;
-        struct shard *shard;
-        uint64_t n_messages;
-};
-
-static void on_purged(struct waiter *w, int error) {
-        _cleanup_(mem_freep) struct purge *p = CONTAINER_OF(w, struct purge, waiter);
-        Drmq__Proto__PurgeResponse response = DRMQ__PROTO__PURGE_RESPONSE__INIT;
-
-        if (error < 0) {
-                const enum drmq_error code = broker_outcome(p->shard, error);
-
-                request_fail_of(p->request,
-                                p->shard->number,
-                                code,
-                                "Cannot purge: %s",
-                                drmq_error_text(code));
-                return;
-        }
-        response.n_messages = p->n_messages;
-        request_answer(p->request, &response, NULL, 0, NULL, 0);
-}
-
-static uint64_t live_below(const struct partition *p, uint64_t offset) {
-        uint64_t n = offset - MIN(offset, p->first_offset);
-
-        for (size_t i = 0; i < p->policy.n_dead && p->policy.dead[i].first < offset; i++)
-                n -= MIN(offset, p->policy.dead[i].end) - p->policy.dead[i].first;
-        return MIN(n, partition_live_messages(p)); /* compaction leaves offsets without messages */
-}
-
-/* The offsets are absolute and not past the end, so a retry deletes nothing that was sent later. */
-static void purge_begin(struct request *r, struct shard *s, const Drmq__Proto__PurgeRequest *q) {
-        _cleanup_(proposal_freep) struct proposal *proposal = proposal_new(ENTRY_ADMIN, 0);
-        _cleanup_(mem_freep) struct purge *purge = new0(struct purge, 1);
-        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
-        uint64_t n_messages = 0;
-
-        for (size_t i = 0; i < q->n_partition_id; i++) {
-                const struct partition *p = state_partition(s->state, q->partition_id[i]);
-
-                if (q->offset[i] > (p ? p->next_offset : 0)) {
-                        request_fail(r,
-                                     DRMQ_ERROR_OFFSET_OUT_OF_RANGE,
-                                     "Offset %" PRIu64
-                                     " is past the end of the partition, which is "
-                                     "%" PRIu64,
-                                     q->offset[i],
-                                     p ? p->next_offset : 0);
-                        return;
-                }
-                n_messages += p ? live_below(p, q->offset[i]) : 0;
-                policy_write_purge(&w, q->partition_id[i], q->offset[i]);
-        }
-        if (!proposal || !purge || proposal_take_body(proposal, &w) < 0) {
-                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
-                return;
-        }
-
-        *purge = (struct purge){ .request = r, .shard = s, .n_messages = n_messages };
-        shard_propose(s,
-                      TAKE_PTR(proposal),
-                      shard_append_time_ms(s),
-                      &TAKE_PTR(purge)->waiter,
-                      on_purged);
-}
-
-void handle_purge(struct request *r) {
-        _cleanup_(message_freep) Drmq__Proto__PurgeRequest *q = NULL;
-        struct shard *s;
-
-        if (!request_unpack(r, &drmq__proto__purge_request__descriptor, (void **) &q))
-                return;
-        if (q->n_partition_id == 0 || q->n_partition_id > PARTITIONS_PER_TOPIC_MAX ||
-            q->n_offset != q->n_partition_id) {
-                request_fail(r, DRMQ_ERROR_MALFORMED, "The purge request is malformed");
-                return;
-        }
-        if (group_route(r, q->partition_id, q->n_partition_id, handle_purge, &s))
-                purge_begin(r, s, q);
 }

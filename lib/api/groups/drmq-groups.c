@@ -11,6 +11,7 @@
 
 #include "api/api.h"
 #include "api/groups/pause-marks.h"
+#include "api/groups/standalone.h"
 #include "api/jobs/unjoined.h"
 #include "api/pipes.h"
 #include "api/queues.h"
@@ -1098,6 +1099,105 @@ single_gather(drmq_client *c, const char *group, const char *topic, struct drmq_
         return n;
 }
 
+/* One partition of @topic, or all of them, to be changed for @group.
+ * Return: their number, which is not 0, and a new list (mem_free()); a negative errno. */
+static int list_partitions(drmq_client *c,
+                           const char *group,
+                           const char *topic,
+                           uint32_t partition,
+                           struct drmq_group_info **ret) {
+        const struct drmq_topic_info *t;
+        int n = 0;
+        const int r = drmq_topic_describe(c, topic, &t);
+
+        if (r < 0)
+                return r;
+        if (partition != DRMQ_PARTITION_ANY && partition >= t->n_partitions) {
+                client_say(c, "topic %s has no partition %" PRIu32, topic, partition);
+                return -ENXIO;
+        }
+        *ret = new (struct drmq_group_info, t->n_partitions);
+        if (!*ret)
+                return client_no_memory(c);
+        for (uint32_t i = 0; i < t->n_partitions; i++)
+                if (partition == DRMQ_PARTITION_ANY || partition == i)
+                        (*ret)[n++] = (struct drmq_group_info){
+                                .group = group,
+                                .partition = i,
+                                .partition_id = t->partitions[i].id,
+                                .shard = t->partitions[i].shard,
+                        };
+        return n;
+}
+
+struct inquiry {
+        drmq_client *client;
+        const char *group;
+};
+
+static int on_inquiry(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__PositionFetchResponse *m = (const void *) answer;
+        const struct inquiry *x = userdata;
+
+        for (size_t i = 0; r >= 0 && i < m->n_position; i++)
+                if (m->position[i]->has_consumer) {
+                        client_say(x->client,
+                                   "a standalone consumer is running as %s, and its next commit "
+                                   "would undo the change; stop it first",
+                                   x->group);
+                        return -EBUSY;
+                }
+        return r;
+}
+
+/* Fails with -EBUSY if a standalone consumer of the group is running on one of these partitions. */
+static int check_no_consumer(drmq_client *c, const struct drmq_group_info *infos, size_t n) {
+        Drmq__Proto__PositionFetchRequest m = DRMQ__PROTO__POSITION_FETCH_REQUEST__INIT;
+        _cleanup_(mem_freep) uint64_t *ids = NULL;
+        uint64_t shard = 0;
+        int r = 0;
+
+        if (!group_name_is_valid(infos->group))
+                return 0; /* only an ordered group can have that name */
+        ids = new (uint64_t, n);
+        if (!ids)
+                return client_no_memory(c);
+
+        m.group = (char *) infos->group;
+        m.partition_id = ids;
+        m.is_inquiry = true;
+        while (r >= 0 && (shard = next_shard(infos, n, shard)) != UINT64_MAX) {
+                m.n_partition_id = 0;
+                for (size_t i = 0; i < n; i++)
+                        if (infos[i].shard == shard)
+                                ids[m.n_partition_id++] = infos[i].partition_id;
+                r = client_call_to(c,
+                                   shard,
+                                   FRAME_POSITION_FETCH,
+                                   &m,
+                                   on_inquiry,
+                                   &(struct inquiry){ c, infos->group });
+        }
+        return r;
+}
+
+int client_check_no_consumer(drmq_client *c,
+                             const char *group,
+                             const char *topic,
+                             uint32_t partition) {
+        _cleanup_(mem_freep) struct drmq_group_info *infos = NULL;
+        const int n = list_partitions(c, group, topic, partition, &infos);
+
+        return n < 0 ? n : check_no_consumer(c, infos, (size_t) n);
+}
+
+int client_check_no_consumers(drmq_client *c, const char *group, const char *topic) {
+        _cleanup_(mem_freep) struct drmq_group_info *infos = NULL;
+        const int n = single_gather(c, group, topic, &infos);
+
+        return n <= 0 ? n : check_no_consumer(c, infos, (size_t) n);
+}
+
 _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *topic, bool on) {
         const Drmq__Proto__GroupChange change = on ? DRMQ__PROTO__GROUP_CHANGE__GROUP_PAUSE
                                                    : DRMQ__PROTO__GROUP_CHANGE__GROUP_RESUME;
@@ -1252,29 +1352,19 @@ static int reset_single(drmq_client *c,
                         const uint64_t *offsets,
                         size_t n_offsets) {
         _cleanup_(mem_freep) struct drmq_group_info *infos = NULL;
-        const struct drmq_topic_info *t;
         uint64_t shard = 0;
-        size_t n = 0;
+        size_t n;
         int r;
 
-        r = drmq_topic_describe(c, topic, &t);
+        r = list_partitions(c, group, topic, partition, &infos);
         if (r < 0)
                 return r;
-        infos = new (struct drmq_group_info, t->n_partitions + 1);
-        if (!infos)
-                return client_no_memory(c);
-        for (size_t i = 0; i < MIN(n_offsets, t->n_partitions); i++)
-                if (partition == DRMQ_PARTITION_ANY || partition == i)
-                        infos[n++] = (struct drmq_group_info){
-                                .group = group,
-                                .partition_id = t->partitions[i].id,
-                                .shard = t->partitions[i].shard,
-                                .first_offset = offsets[i],
-                        };
-        if (n == 0) {
-                client_say(c, "topic %s has no partition %" PRIu32, topic, partition);
-                return -ENXIO;
-        }
+        n = (size_t) r;
+        /* A partition that was added a moment ago is empty. */
+        for (size_t i = 0; i < n; i++)
+                infos[i].first_offset =
+                        infos[i].partition < n_offsets ? offsets[infos[i].partition] : 0;
+        r = check_no_consumer(c, infos, n);
         while (r >= 0 && (shard = next_shard(infos, n, shard)) != UINT64_MAX)
                 r = commit_on_shard(c, infos, n, shard);
         return r;

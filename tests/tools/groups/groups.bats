@@ -250,6 +250,29 @@ give_up() {
         expect 1
 }
 
+@test "the offsets of a running standalone consumer are not changed, until it has stopped" {
+        drmqctl topics create "$topic" --partitions 2
+        seq 3 | drmq-send "$topic" --partition 1
+        drmqctl groups commit "$group" "$topic" 2 --partition 1
+        drmq-recv "$topic" --single -g "$group" --partition 1 >"$BATS_TEST_TMPDIR/held" 3>&- &
+        member=$!
+        wait_until has_lines "$BATS_TEST_TMPDIR/held" 1
+
+        for words in "reset $group $topic --to beginning" "commit $group $topic 0 --partition 1" "delete $group --yes"; do
+                # shellcheck disable=SC2086
+                run_timeout drmqctl groups $words
+                expect 1
+                says 'standalone consumer is running.*stop it first'
+        done
+        drmqctl groups describe "$group" --json | jq -e 'all(.positions[]; .partition == 1 or .position == null)'
+        drmqctl groups commit "$group" "$topic" 0 --partition 0
+        drmqctl groups commit "$group-other" "$topic" 0 --partition 1
+
+        release
+        drmqctl groups reset "$group" "$topic" --to beginning
+        timeout 30 drmq-recv "$topic" --single -g "$group" -e | cmp - <(seq 3)
+}
+
 @test "a group that reads alone: list, describe, why, peek" {
         drmqctl topics create "$topic" --partitions 2
         seq 10 | drmq-send "$topic" --partition 1

@@ -10,6 +10,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/group-starts.h"
 #include "drmqd/core/service/groups/ordered.h"
+#include "drmqd/core/service/groups/standalones.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "drmqd/core/transactions/transactions.h"
@@ -300,6 +301,8 @@ commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, str
                 }
 
                 is_set = state_position(s->state, q->group, id, &offset);
+                if (r->type == FRAME_POSITION_COMMIT && q->n_instead_of > 0)
+                        standalones_note(r, id, q->group);
                 k = commit_judge(q, i, is_set, offset);
                 if (k <= 0 && commit_awaits(r, q))
                         return false;
@@ -483,9 +486,14 @@ void handle_position_fetch(struct request *r) {
                         positions[i].error = error == DRMQ_ERROR_NOT_LEADER ? &elsewhere : &unknown;
                         metrics_count_error(&r->broker->metrics, error);
                 }
+                if (q->is_inquiry)
+                        positions[i].has_consumer =
+                                standalones_have(r, q->partition_id[i], q->group);
+                else if (error == DRMQ_ERROR_NONE)
+                        standalones_note(r, q->partition_id[i], q->group);
                 if (positions[i].is_set)
                         note_read(s, q->partition_id[i], q->group);
-                else
+                else if (!q->is_inquiry)
                         starts_note_lookup(r->broker, q->partition_id[i], q->group);
                 pointers[i] = positions + i;
         }
