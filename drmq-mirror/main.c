@@ -185,7 +185,7 @@ static int take_option(const struct options *o, int id, const char *value) {
                 return add_patterns(o, value, id == OPTION_TOPICS);
         case OPTION_RESTORE:
                 mirror.restored = value;
-                return 0;
+                return options_refuse_change(o, value);
         case OPTION_REPLICAS:
                 return options_uint(o, value, 0, SHARD_REPLICAS_MAX, &mirror.n_replicas);
         case OPTION_RETENTION:

@@ -477,6 +477,9 @@ static bool wants_wide_name(const struct options *o, const char *name) {
 }
 
 static int parse_option(struct options *o, int id, const char *value) {
+        if ((id == 'g' || id == ARG_PARTITION || id == ARG_TO) &&
+            options_refuse_change(o, value) < 0)
+                return -EINVAL;
         switch (id) {
         case 'g':
                 if (!group_name_is_valid(value) && !wants_wide_name(o, value))
@@ -497,7 +500,6 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_UNTIL:
                 return parse_until(o, value);
         case ARG_PARTITION:
-                options_warn_of_change(o, value);
                 return parse_partitions(o, value);
         case ARG_READ_FROM:
                 return parse_read_from(o, value);

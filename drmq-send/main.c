@@ -294,6 +294,9 @@ static int parse_option(struct options *o, int id, const char *value) {
         unsigned which;
         int r;
 
+        if ((id == 'k' || id == ARG_PARTITION || id == ARG_ID) &&
+            options_refuse_change(o, value) < 0)
+                return -EINVAL;
         switch (id) {
         case '0':
                 arg_null = true;

@@ -57,13 +57,18 @@ static struct tool arg_tool = { .timeout_usec = CONNECT_TIMEOUT_USEC, .n_keep = 
 /* clang-format on */
 
 static const struct verb_option create_options[] = {
-        { "to", "FILE", "write an archive to FILE or URL; - is stdout", .text = &arg_tool.to },
+        { "to",
+          "FILE",
+          "write an archive to FILE or URL; - is stdout",
+          .text = &arg_tool.to,
+          .selects = true },
         OPTION_CLUSTER,
         { "dir",
           "DIR",
           "back up a stopped node's data directory",
           .text = &arg_tool.dir,
-          .excludes = "brokers" },
+          .excludes = "brokers",
+          .selects = true },
         { "name", "NAME", "the name of the snapshot", .text = &arg_tool.name },
         OPTION_LEVEL,
         OPTION_BUCKET,
@@ -92,12 +97,17 @@ static const struct verb_option verify_options[] = {
 };
 
 static const struct verb_option restore_options[] = {
-        { "data-dir", "DIR", "the data directory to create", .text = &arg_tool.data_dir },
+        { "data-dir",
+          "DIR",
+          "the data directory to create",
+          .text = &arg_tool.data_dir,
+          .selects = true },
         { "from-bucket",
           "URL",
           "restore the cold data and the state at URL",
           .text = &arg_tool.from_bucket,
-          .excludes = "bucket" },
+          .excludes = "bucket",
+          .selects = true },
         OPTION_BUCKET,
         OPTION_ACCEPT_SPLIT,
         OPTION_PROGRESS,
@@ -112,7 +122,11 @@ static int parse_retention(const struct options *o, _unused_ int key, const char
 }
 
 static const struct verb_option restore_topic_options[] = {
-        { "as", "NAME", "give the topic another name", .text = &arg_tool.new_name },
+        { "as",
+          "NAME",
+          "give the topic another name",
+          .text = &arg_tool.new_name,
+          .selects = true },
         { "replicas",
           "N",
           "give the topic another number of replicas",

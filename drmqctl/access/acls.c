@@ -192,7 +192,11 @@ const struct verb_option acl_entry_options[] = {
           .parse = parse_target,
           .key = ACL_TRANSACTION },
         { "cluster", NULL, "the cluster", .parse = parse_target, .key = ACL_CLUSTER },
-        { "host", "ADDRESS", "only from this IP address or CIDR block", .text = &arg_host },
+        { "host",
+          "ADDRESS",
+          "only from this IP address or CIDR block",
+          .text = &arg_host,
+          .selects = true },
         { "literal", NULL, "a * is part of the name", .flag = &arg_literal },
         {},
 };

@@ -342,7 +342,8 @@ static const struct verb_option transfer_options[] = {
           "NODE",
           "the new leader (default: the most up-to-date replica)",
           .text = &arg_to,
-          .excludes = "auto" },
+          .excludes = "auto",
+          .selects = true },
         { "auto", NULL, "let the balancer choose the leader again", .flag = &arg_is_auto },
         {},
 };

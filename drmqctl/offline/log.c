@@ -1072,11 +1072,12 @@ static const struct verb_option verify_options[] = {
 };
 
 static const struct verb_option salvage_options[] = {
-        { "to", "DIR", "the directory to create (required)", .text = &arg_to },
+        { "to", "DIR", "the directory to create (required)", .text = &arg_to, .selects = true },
         { "from-bucket",
           "URL",
           "take lost checkpoints and shards from the cold data at URL",
-          .text = &arg_from_bucket },
+          .text = &arg_from_bucket,
+          .selects = true },
         { "progress", NULL, "show progress", .flag = &arg_progress },
         {},
 };

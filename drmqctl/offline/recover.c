@@ -433,7 +433,11 @@ finish:
 }
 
 static const struct verb_option recover_options[] = {
-        { "data-dir", "DIR", "data directory of a surviving node", .text = &arg_data_dir },
+        { "data-dir",
+          "DIR",
+          "data directory of a surviving node",
+          .text = &arg_data_dir,
+          .selects = true },
         { "shard",
           "N",
           "only this shard",
@@ -447,7 +451,8 @@ static const struct verb_option recover_options[] = {
         { "from-bucket",
           "URL",
           "take shards without a replica from the cold data at URL",
-          .text = &arg_from_bucket },
+          .text = &arg_from_bucket,
+          .selects = true },
         {},
 };
 

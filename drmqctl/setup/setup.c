@@ -279,8 +279,8 @@ static int parse_gateway(const struct options *o, _unused_ int key, const char *
 
 /* clang-format off */
 #define OPTIONS_LOCATION \
-        { "node", "NAME", "the instance of drmqd@.service (default node1)", .text = &arg_machine.name }, \
-        { "dir", "DIR", "keep the node in DIR, without systemd or root", .text = &arg_machine.dir }
+        { "node", "NAME", "the instance of drmqd@.service (default node1)", .text = &arg_machine.name, .selects = true }, \
+        { "dir", "DIR", "keep the node in DIR, without systemd or root", .text = &arg_machine.dir, .selects = true }
 #define OPTIONS_MACHINE \
         { "advertise", "ADDRESS", "this machine's name, and the port for nodes (default 9092)", .parse = parse_advertise }, \
         { "tls-port", "N", "the port for clients (default 9093)", .u32 = &arg_machine.tls_port, .min = 1, .max = UINT16_MAX }, \
@@ -298,7 +298,7 @@ static const struct verb_option init_options[] = { OPTIONS_MACHINE, OPTION_LIFET
 static const struct verb_option token_options[] = { OPTION_LIFETIME, OPTIONS_LOCATION, {} };
 static const struct verb_option join_options[] = {
         OPTIONS_MACHINE,
-        { "replace", "ID", "take the place of a node whose disk is lost", .u64 = &arg_replaced_id, .min = 1 },
+        { "replace", "ID", "take the place of a node whose disk is lost", .u64 = &arg_replaced_id, .min = 1, .selects = true },
         {},
 };
 static const struct verb_option address_options[] = {
@@ -311,7 +311,7 @@ static const struct verb_option restore_options[] = {
         { "keys", "DIR", "a saved copy of any node's /etc/drmq", .text = &arg_restore.keys },
         { "new-keys", NULL, "create a new CA, because the keys are lost", .flag = &arg_restore.wants_new_keys, .excludes = "keys" },
         { "bucket", "URL", "check the cold data at URL", .text = &arg_restore.bucket },
-        { "from-bucket", "URL", "also restore the newer state at URL", .text = &arg_restore.from_bucket, .excludes = "bucket" },
+        { "from-bucket", "URL", "also restore the newer state at URL", .text = &arg_restore.from_bucket, .excludes = "bucket", .selects = true },
         { "accept-loss", NULL, "start even if the backups are incomplete", .flag = &arg_restore.accepts_loss },
         OPTIONS_MACHINE,
         OPTION_LIFETIME,

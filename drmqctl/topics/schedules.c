@@ -513,7 +513,11 @@ static int schedules_remove(char **args, _unused_ size_t n_args, void *userdata)
 }
 
 static const struct verb_option take_over_options[] = {
-        { "owner", "USER", "the new owner (default: the caller)", .parse = parse_owner },
+        { "owner",
+          "USER",
+          "the new owner (default: the caller)",
+          .parse = parse_owner,
+          .selects = true },
         {},
 };
 
@@ -561,7 +565,8 @@ static const struct verb_option schedule_options[] = {
           "the partition (default: by key, or else by name)",
           .flag = &arg_has_partition,
           .u32 = &arg_partition,
-          .max = VIEW_PARTITIONS_MAX - 1 },
+          .max = VIEW_PARTITIONS_MAX - 1,
+          .selects = true },
         {},
 };
 

@@ -183,13 +183,16 @@ static int check_exclusions(const struct options *o) {
         return 0;
 }
 
-void options_warn_of_change(const struct options *o, const char *value) {
+int options_refuse_change(const struct options *o, const char *value) {
         const char *first = o->first_values[o->current - o->specs];
 
-        if (first && !streq(first, value))
-                log_warning(
-                        "Option --%s was given with several values, and only the last one applies",
-                        o->current->name);
+        if (!first || streq(first, value))
+                return 0;
+        return options_error(o,
+                             "Option --%s takes only one value, but was given '%s' and '%s'",
+                             o->current->name,
+                             first,
+                             value);
 }
 
 /* Stores the value of the current option where its verb wants it. Returns 1, 0 if the option is the caller's to
@@ -199,8 +202,8 @@ static int store(const struct options *o, const char *value) {
         uint64_t n = 0;
         int r = 0;
 
-        if (v->selects)
-                options_warn_of_change(o, value);
+        if (v->selects && options_refuse_change(o, value) < 0)
+                return -EINVAL;
         if (v->flag)
                 *v->flag = true;
         if (v->text)

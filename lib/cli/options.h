@@ -71,7 +71,7 @@ struct verb_option {
 
         uint64_t min, max; /* for @u32 and @u64; a @max of 0 is the maximum of the type */
         int key;           /* for @parse */
-        bool selects;      /* it says what to act on, so a second value causes a warning */
+        bool selects;      /* it says what to act on, so a second value is a usage error */
 };
 
 /* The last lines of every table. options_next() deals with them itself. */
@@ -200,5 +200,5 @@ int options_choice(const struct options *o,
                    const char *const *names,
                    unsigned *ret);
 
-/* For an option that says what to act on, whose second value replaces the first. Scripts may rely on that. */
-void options_warn_of_change(const struct options *o, const char *value);
+/* For an option that says what to act on and keeps one value. Logs and returns -EINVAL if it already has another. */
+int options_refuse_change(const struct options *o, const char *value);

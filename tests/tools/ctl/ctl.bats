@@ -302,9 +302,17 @@ on_terminal() {
 0|--from has no effect|drmq-recv kept -g offsets --ordered --from -1h -e
 0||drmq-recv kept -g new --from -1h -e
 0||drmq-recv kept --partition 0 --partition 0 -e
-0|only the last one applies|drmq-recv kept --partition 0 --partition 1 -e
-0|only the last one applies|drmqctl topics purge kept --partition 0 --partition 1 --yes
-0|only the last one applies|drmqctl groups reset leases kept --to end --partition 0 --partition 1
-0|only the last one applies|drmqctl groups alter leases --queue a --queue kept --rate 1/s
+2|takes only one value|drmq-recv kept --partition 0 --partition 1 -e
+2|takes only one value|drmqctl topics purge kept --partition 0 --partition 1 --yes
+2|takes only one value|drmqctl groups reset leases kept --to end --partition 0 --partition 1
+2|takes only one value|drmqctl groups alter leases --queue a --queue kept --rate 1/s
+2|takes only one value|drmqctl topics purge kept --partition 0 --before 0 --before 1 --yes
+2|takes only one value|drmqctl acl add kept deny read --topic kept --host 10.0.0.1 --host 10.0.0.2
+2|takes only one value|drmqctl groups reset leases kept --to beginning --to end
+2|takes only one value|drmqctl topics alter kept --group a --group b
+2|takes only one value|drmq-send kept --key a --key b --tombstone
+2|takes only one value|drmq-recv kept -g a -g b -e
+2|takes only one value|drmq-snapshot restore-topic file kept --as a --as b
+0||drmq-recv kept -e -n 5 -n 1
 END
 }

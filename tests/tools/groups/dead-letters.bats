@@ -157,7 +157,8 @@ JSON
         kind=$(drmqctl dlq errors g "$topic" --error gone --json | jq -r .kind)
         [ "$(shown --kind "$kind")" = 1 ]
         run_timeout drmqctl dlq show g "$topic" --task a --task b
-        says 'only the last one applies'
+        expect 2
+        says 'takes only one value'
         for wrong in '--error= --error disk' '--kind x'; do
                 for verb in show 'delete --yes'; do
                         # shellcheck disable=SC2086

@@ -17,7 +17,7 @@ teardown() {
         [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL
 }
 
-work() { run_timeout drmq-recv "$topic" -g g --backoff 1ms:1ms --exec "$@"; }
+work() { run_timeout drmq-recv "$topic" -g "${group:-g}" --backoff 1ms:1ms --exec "$@"; }
 has_letters() { [ "$(drmqctl dlq list g "$topic" --json | jq .messages)" = "$1" ]; }
 has_unfinished() { [ "$(drmq-recv "$topic" --peek -g g -f '%o\n' | xargs)" = "$*" ]; }
 has_state() { drmqctl jobs show --group g "$topic" "$1" --json | jq -e ".state == \"$2\"" >/dev/null; }
@@ -61,10 +61,10 @@ has_state() { drmqctl jobs show --group g "$topic" "$1" --json | jq -e ".state =
         drmq-send "$topic" a b
         work '[ "$DRMQ_ATTEMPT" = 2 ]' --check -n 4
         expect 0
-        work 'grep -q a' -g backing-off --backoff 1h:1h --check -e
+        group=backing-off work 'grep -q a' --backoff 1h:1h --check -e
         expect 1
         says '1 job has failed'
-        work 'exit 100' -g ordered --ordered --check -e
+        group=ordered work 'exit 100' --ordered --check -e
         expect 1
         says '2 jobs have failed'
 }
@@ -213,7 +213,7 @@ END
                 expect 1
         done
         says 'Job 0:0 .* is left, because its command cannot be run'
-        work ./missing -e -g pausing --pause-if-broken 1ms
+        group=pausing work ./missing -e --pause-if-broken 1ms
         expect 1
         drmqctl jobs run g "$topic" 0
         work false -e --backoff 1h
