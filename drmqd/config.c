@@ -82,7 +82,7 @@ const struct config_key config_keys[] = {
           "default number of partitions of a new topic", {} },
         { "topics.replicas", CONFIG_COUNT, MEMBER(broker.default_replicas), 1, SHARD_REPLICAS_MAX, "auto", true,
           "default number of replicas of a new topic", { { "auto", 0 } } },
-        { "topics.verify_compressed", CONFIG_BOOL, MEMBER(broker.verify_compressed), 0, 1, "no", true,
+        { "topics.verify_compressed", CONFIG_BOOL, MEMBER(broker.verify_compressed), 0, 1, "yes", true,
           "decompress produced batches to check their messages", {} },
 
         { "groups.initial_rebalance_delay", CONFIG_DURATION, MEMBER(broker.initial_rebalance_usec),

@@ -102,6 +102,7 @@ void broker_config_init(struct broker_config *c) {
                 .advertise = "127.0.0.1:9092",
                 .version = "0",
                 .auto_create = true,
+                .verify_compressed = true,
                 .default_partitions = 1,
                 .oidc.refresh_usec = OIDC_REFRESH_USEC_DEFAULT,
                 .segment_bytes = SEGMENT_BYTES_DEFAULT,

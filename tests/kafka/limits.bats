@@ -56,6 +56,7 @@ start_nodes() { # COUNT
 @test "a search by time in batches that inflate does not hold up other reads" {
         start_nodes 1
         drmqctl topics create large
+        drmqctl config set topics.verify_compressed no
         py_case limits store_inflating large
         py_case limits long_searches large
 }
@@ -63,6 +64,7 @@ start_nodes() { # COUNT
 @test "reading the keys of batches that inflate does not hold up other groups" {
         start_nodes 1
         drmqctl topics create large small
+        drmqctl config set topics.verify_compressed no
         py_case limits store_inflating large
         drmq-send small -k key v
         for topic in large small; do

@@ -47,11 +47,11 @@ stored_bytes() { drmqctl metrics | sed -n "s/^drmq_bytes_produced_total{topic=\"
         py_case messages bad_batches "$topic"
 }
 
-@test "topics.verify_compressed rejects a compressed batch that is not what its header says" {
-        py_case messages lying_compressed_batch "$topic" 0
-        drmqctl config set topics.verify_compressed yes
+@test "a compressed batch that is not what its header says is rejected, unless topics.verify_compressed is off" {
         py_case messages lying_compressed_batch "$topic" 87
         drmqctl config set topics.verify_compressed no
+        py_case messages lying_compressed_batch "$topic" 0
+        drmqctl config unset topics.verify_compressed
 }
 
 @test "an idempotent producer is deduplicated, and continues after it was forgotten" {

@@ -84,6 +84,7 @@ def bad_batches(topic):
         (87, batch([b"x"], body=lambda b: b"\xff" * len(b))),
         (87, batch([PADDING], count=2, last_delta=1)),
         (87, batch([PADDING], codec="gzip", count=2**31 - 1, last_delta=2**31 - 2)),
+        (10, batch([bytes(65 << 20)], codec="zstd")),
         (87, good + good),
         (87, b""),
         (76, batch([b"x"], attributes=7)),

@@ -64,10 +64,12 @@ ACCEPTED = {
         error("CreateAcls", "pattern type MATCH|operation ANY", -1, 42),
         error(ALTER, "unknown operation", -1, 40),
         error("Produce", "unknown codec", -1, 76),
+        error("Produce", "not gzip", -1, 87),
         error("Produce", "no transactional id", 53, 87),
         value("ShareGroupDescribe", "no group", "Epoch", 0, 1),
         value("Produce", "too (old|new), codec .|gap|new epoch, not from 0|old epoch|negative sequence|control batch|"
-              "old duplicate|count (0|too low|too high)|wrong last offset|first offset not 0|no key in a .*",
+              "old duplicate|count (0|too low|too high)|wrong last offset|first offset not 0|no key in a .*|"
+              "compressed count too high",
               "LogStartOffset", 0, -1),
         value("DeleteTopics", "twice", "TopicId", "'0+'", "'id of t'"),
         missing("DescribeUserScramCredentials|ElectLeaders", "denied", r"Results\[\w*\]"),
@@ -80,8 +82,6 @@ ACCEPTED = {
         config("message.max.bytes", "1048588", "16777216"),
     ],
     "Validation": [
-        error("Produce", "compressed count too high", 87, 0),
-        error("Produce", "not gzip", -1, 0),
         error("Produce", "far in the future", 32, 0),
         config("message.timestamp.after.max.ms", "3600000", str(2**63 - 1)),
     ],

@@ -2,7 +2,7 @@
 #pragma once
 
 /* Checks the records of a produce request's compressed batches in a job, because decompressing them
- * would hold up the event loop. That is done only if topics.verify_compressed is set, if the topic has
+ * would hold up the event loop. Without topics.verify_compressed, that is done only if the topic has
  * rules for its messages, or if a batch lacks its maximum timestamp. */
 
 #include "drmqd/core/service/record-rules.h"

@@ -6,7 +6,7 @@
 load ../../lib/drmq
 topic=t$BATS_TEST_NUMBER
 
-setup_file() { start_drmqd; }
+setup_file() { start_drmqd --set topics.verify_compressed=no; }
 teardown_file() { stop_drmqd; }
 teardown() {
         [ -z "${worker:-}" ] || kill "$worker" 2>/dev/null || true
@@ -34,6 +34,16 @@ has_letters() { # N
 }
 metric() {
         drmqctl metrics | awk -v name="$1{group=\"g\",topic=\"$topic\"}" '$1 == name { print $2 }'
+}
+
+@test "by default, a batch that cannot be decompressed is rejected" {
+        there() { DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket "$@"; }
+
+        start_drmqd_as "$topic"
+        there drmqctl topics create "$topic"
+        run ! there send_batch 4 5 <<<garbage
+        record 0 a | gzip | there send_batch 1 1
+        [ "$(there drmq-recv "$topic" -e -f '%o %v')" = '0 a' ]
 }
 
 @test "a batch that cannot be decompressed becomes one dead letter with its raw bytes, and the worker continues" {
