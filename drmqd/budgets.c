@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/budgets.h"
 
+#include <unistd.h>
+
 #include "base/logging.h"
 #include "base/messages.h"
 #include "base/text/format.h"
@@ -9,6 +11,10 @@
 #define AMPLE_BYTES (UINT64_C(512) << 20)
 /* Below this limit, a few requests of the largest size can use all memory, whatever the budgets are. */
 #define SCARCE_BYTES (UINT64_C(128) << 20)
+
+/* The de-duplication ids of SQS may use an eighth of the memory. */
+#define QUEUE_IDS_FRACTION 8u
+#define QUEUE_ID_BYTES 160u
 
 static const char *const names[] = {
         "limits.request_bytes", "limits.fetch_bytes",  "limits.answer_bytes",
@@ -21,8 +27,12 @@ static uint64_t value_of(const struct config *c, const struct config_key *k) {
 }
 
 void budgets_fit(struct config *c, uint64_t limit_bytes) {
+        const uint64_t physical_bytes =
+                (uint64_t) sysconf(_SC_PHYS_PAGES) * (uint64_t) sysconf(_SC_PAGESIZE);
         struct config defaults;
 
+        c->broker.queue_ids_max =
+                MIN(limit_bytes, physical_bytes) / QUEUE_IDS_FRACTION / QUEUE_ID_BYTES;
         if (limit_bytes >= AMPLE_BYTES)
                 return;
         config_init(&defaults);

@@ -189,6 +189,7 @@ unsigned http_status_of_errno(int error) {
         case EPERM:
                 return 403;
         case EUSERS:
+        case ETOOMANYREFS:
                 return 429;
         case ENOENT:
         case ENXIO:

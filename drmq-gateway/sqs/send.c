@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/queue-ids.h"
 
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/backend/backlog.h"
@@ -16,8 +17,6 @@
 #include "drmq-gateway/sqs/message.h"
 #include "drmq-gateway/sqs/queue.h"
 #include "input/id-queue.h"
-
-#define DEDUPLICATION_MS (5u * 60 * 1000)
 
 struct send {
         struct produce produce; /* has the valid entries */
@@ -88,7 +87,7 @@ static int send_fifo(struct send *s, const struct sqs_queue *queue) {
                 s->ids[i] = s->id_texts[i];
         }
         s->produce.ids = s->ids;
-        s->produce.id_window_ms = DEDUPLICATION_MS;
+        s->produce.id_window_ms = QUEUE_ID_AGE_MS;
         return produce_with_ids(&s->produce, /* key= */ NULL);
 }
 

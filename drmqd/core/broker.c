@@ -135,6 +135,7 @@ void broker_config_init(struct broker_config *c) {
                              .upload_usec = TIERING_UPLOAD_USEC_DEFAULT,
                              .grace_usec = TIERING_GRACE_USEC_DEFAULT },
                 .dedup_ids = KEYS_MAX,
+                .queue_ids_max = KEY_WINDOW_KEYS_MAX,
                 .dedup_age_usec = KEY_AGE_MS_MAX * USEC_PER_MSEC,
                 .history_bytes = HISTORY_BYTES_DEFAULT,
                 .history_age_usec = USEC_PER_DAY,
@@ -948,6 +949,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         b->transaction_limits = config->transactions;
         b->failed_max = config->failed_max;
         b->dedup_ids = config->dedup_ids;
+        b->queue_ids_max = config->queue_ids_max;
         b->tiering = config->tiering;
         b->dedup_age_ms = (int64_t) (config->dedup_age_usec / USEC_PER_MSEC);
         b->history_bytes = config->history_bytes;

@@ -75,7 +75,8 @@
         X(58, WRONG_OFFSET, EILSEQ, false, "the partition does not end at the expected offset")    \
         X(59, SIGNATURE, EKEYREJECTED, false, "the signature is wrong or out of date")             \
         X(60, CONFLICT, EREMCHG, false, "another change came first")                               \
-        X(61, TOPIC_FULL, ENOSPC, false, "the topic has reached its max-partition-bytes")
+        X(61, TOPIC_FULL, ENOSPC, false, "the topic has reached its max-partition-bytes")          \
+        X(62, THROTTLED, ETOOMANYREFS, false, "the queue has too many de-duplication ids")
 
 /* The text of a BUSY error. */
 #define COLD_UNAVAILABLE_TEXT "the messages are in cold storage, which cannot be read at the moment"

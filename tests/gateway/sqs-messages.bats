@@ -351,6 +351,60 @@ END
                 (.Attributes | .ApproximateReceiveCount == \"2\" and (.DeadLetterQueueSourceArn | endswith(\":$source\")))"
 }
 
+@test "a de-duplication id belongs to its queue, whatever the user and limits.dedup_ids" {
+        local first user
+        batch() { on SendMessageBatch "Entries: [range(10) | {Id: tostring, MessageBody: \"$1 \(.)\", MessageGroupId: \"g\"}]" && replies 200; }
+
+        q=$q.fifo
+        create 'FifoQueue: "true", ContentBasedDeduplication: "true"'
+        for user in alice bob; do
+                add_user "$user"
+                drmqctl acl allow "$user" write --topic "$q"
+        done
+        drmqctl config set limits.dedup_ids 10
+        token=$(drmqctl tokens create alice) batch a
+        first=$(jq -c .Successful "$reply")
+        batch b
+        batch c
+        token=$(drmqctl tokens create bob) batch a
+        replies 200 ".Successful == $first"
+        drmqctl config unset limits.dedup_ids
+        counts_are '30 0 0'
+}
+
+# through NODE COMMAND...: runs the command with a gateway of its own, and then stops that and the node.
+through() {
+        local status=0
+
+        DRMQ_BROKERS=unix:$(drmqd_dir "$1")/socket start_gateway_as "$1-gateway"
+        "${@:2}" || status=$?
+        stop_gateway "$1-gateway"
+        stop_drmqd "$1"
+        return "$status"
+}
+send_again() { send again 'MessageGroupId: "g", MessageDeduplicationId: "a"' && counts_are '1 0 0'; }
+
+@test "an id from before feature level 15 still counts" {
+        begin() { create 'FifoQueue: "true"' && send_again; }
+        has_level() { drmqctl -b "unix:$(drmqd_dir rising)/socket" nodes --json | jq -e ".feature_level == $1"; }
+
+        q=q.fifo
+        start_drmqd_as rising --set cluster.feature_level=14
+        has_level 14
+        through rising begin
+        start_drmqd_as rising
+        wait_until has_level 15
+        through rising send_again
+}
+
+@test "the golden directory keeps the id of its queue" {
+        q=q.fifo
+        mkdir "$(drmqd_dir golden)"
+        tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../golden/queue-ids/stopped.tar.gz"
+        as_of "$(drmqd_dir golden)/data" start_drmqd_as golden
+        through golden send_again
+}
+
 @test "the session token is the login, and permissions, quotas and the audit log apply" {
         create
         token=placeholder send a

@@ -374,8 +374,12 @@ static void on_window_logged(struct group_ask *ask, int error, _unused_ const ui
         c->window_usec = error < 0 ? usec_add(io_now(c->broker->io), AGAIN_USEC) : 0;
 }
 
+/* An idle shard logs at most one entry in this time to free ids. */
+#define QUEUE_ID_LINGER_MS 1000
+
 /* Logs limits.dedup_ids and limits.dedup_age, so that all replicas adopt them at the same entry. A leader
- * whose replica of shard 0 lags must not bring back older settings: a smaller window would evict keys. */
+ * whose replica of shard 0 lags must not bring back older settings: a smaller window would evict keys.
+ * Only an entry frees the expired ids of queues, so a shard that is idle or throttled logs the same window again. */
 void coordinator_follow_window(struct coordinator *c) {
         const struct key_window *logged = &c->shard->state->keys.window;
         const struct broker *b = c->broker;
@@ -383,7 +387,9 @@ void coordinator_follow_window(struct coordinator *c) {
 
         if (!c->is_leading)
                 return;
-        if (logged->n_max == b->dedup_ids && logged->age_ms == b->dedup_age_ms)
+        if (logged->n_max == b->dedup_ids && logged->age_ms == b->dedup_age_ms &&
+            !keys_have_expired_queue_id(&c->shard->state->keys,
+                                        shard_append_time_ms(c->shard) - QUEUE_ID_LINGER_MS))
                 return;
         metadata = broker_metadata_state(b);
         if (c->shard->number == SHARD_METADATA || b->stage != BROKER_SERVING ||

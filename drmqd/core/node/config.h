@@ -177,6 +177,7 @@ struct broker_config {
         uint64_t delayed_max, failed_max; /* messages, per shard */
         uint64_t dedup_ids;               /* per shard */
         usec_t dedup_age_usec;
+        uint64_t queue_ids_max; /* of all shards; it follows from the node's memory */
         uint64_t history_bytes;
         usec_t history_age_usec;
         uint64_t snapshots_max; /* that may be held at a time */

@@ -94,7 +94,7 @@ struct broker {
         uint64_t partitions_max;
         uint64_t positions_max;
         uint64_t delayed_max, failed_max;
-        uint64_t dedup_ids;
+        uint64_t dedup_ids, queue_ids_max;
         int64_t dedup_age_ms;
         uint64_t history_bytes, history_age_ms;
         struct transaction_limits transaction_limits;

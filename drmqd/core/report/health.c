@@ -456,7 +456,7 @@ static void check_dedup(const struct broker *b, struct problem_list *l) {
                     keys_oldest_ms(ks, io_wall_ms(b->io)) >= ks->window.age_ms)
                         continue;
                 if (keys_fullest(ks) >= ks->window.n_max ||
-                    ks->n_results + oldest->n_results >
+                    ks->n_results - ks->queue_ids.n_results + oldest->n_results >
                             MAX(ks->window.n_max, (uint64_t) KEY_RESULTS_MAX))
                         problem_add(l,
                                     PROBLEM_DEDUP_LIMIT,

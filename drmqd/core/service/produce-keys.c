@@ -237,7 +237,7 @@ static bool try_hash(struct produce_keys *ks,
 }
 
 /* Like try_hash(), for an id that all users share. The sender's own hash is tried first, because it may have used the id
- * before the topic had the setting. */
+ * before the topic had the setting, or before FEATURE_LEVEL_QUEUE_IDS. */
 static bool try_shared(struct produce_keys *ks, const struct hasher *h, const void *id, size_t n) {
         uint8_t digest[AUTH_PROOF_BYTES];
 
@@ -321,7 +321,7 @@ static void add_key(struct produce_keys *ks, struct hasher *h, const void *text,
             try_hash(ks, h, is_named, text, n) || (h->shares_ids && try_shared(ks, h, text, n)) ||
             (!ks->until_finished && try_others(ks, h, text, n)))
                 ks->has_duplicate = true;
-        if (!ks->is_id || has_prefix(text, n, KEY_AUTO_PREFIX))
+        if (ks->owner != KEY_OWNER_QUEUES && (!ks->is_id || has_prefix(text, n, KEY_AUTO_PREFIX)))
                 ks->owner_flags = ks->keys[ks->n].owner_flag = KEY_OWNER_REQUESTS;
         ks->n++;
 }
@@ -453,6 +453,15 @@ static bool shares_ids(const struct request *r, const Drmq__Proto__ProduceKey *q
         return t && t->policy.policy.values[POLICY_SHARED_IDS];
 }
 
+/* A shard that has such ids proves the feature level, even if this node's replica of shard 0 lags. */
+static bool
+has_queue_ids(const struct request *r, const struct shard *s, const Drmq__Proto__ProduceKey *q) {
+        return q->is_id && !q->until_finished && q->max_age_ms == QUEUE_ID_AGE_MS &&
+               (broker_metadata_state(r->broker)->cluster.feature_level >=
+                        FEATURE_LEVEL_QUEUE_IDS ||
+                s->state->keys.queue_ids.n_keys > 0);
+}
+
 int produce_keys_new(const struct request *r,
                      struct shard *s,
                      const Drmq__Proto__ProduceKey *q,
@@ -468,6 +477,7 @@ int produce_keys_new(const struct request *r,
                            : is_of_outbox                  ? OUTBOX_KEY_PREFIX
                            : r->type == FRAME_STEP_FORWARD ? q->step->user
                                                            : produce_keys_user(&r->conn->principal);
+        const bool is_of_queue = has_queue_ids(r, s, q);
         const struct keys *stored = &s->state->keys;
         const le64_t id = le64_of(q->topic_id);
         struct hasher h = {
@@ -476,7 +486,7 @@ int produce_keys_new(const struct request *r,
                 .now_ms = shard_append_time_ms(s),
                 /* A key from before the upgrade may be stored or, until an owned one is applied, in flight. */
                 .tries_both = stored->n_owned == 0 || stored->n_owned < stored->n_keys,
-                .shares_ids = !is_of_outbox && shares_ids(r, q),
+                .shares_ids = is_of_queue || (!is_of_outbox && shares_ids(r, q)),
                 .user = user,
                 .tokens = q->token,
                 .n_tokens = q->n_token,
@@ -488,7 +498,8 @@ int produce_keys_new(const struct request *r,
                 return -ENOMEM;
         if (!read_others(ks, &h, r, topic, q->other_senders))
                 return -EBADMSG;
-        ks->owner = KEY_OWNER_SHARED + (uint64_t) crc32c(0, user, strlen(user));
+        ks->owner = is_of_queue ? KEY_OWNER_QUEUES
+                                : KEY_OWNER_SHARED + (uint64_t) crc32c(0, user, strlen(user));
         ks->n_partitions = q->n_partitions;
         ks->max_age_ms = q->is_id ? q->max_age_ms : 0;
         ks->is_id = q->is_id;

@@ -304,6 +304,44 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
         return s;
 }
 
+/* A queue may have only as many ids as the node still has room for, so that it cannot lock out the others. */
+static bool has_room_for_queue_ids(const struct produce_keys *ks, const struct shard *s) {
+        const struct broker *b = ks->broker;
+        uint64_t n = keys_of_queue(&s->state->keys, ks->topic_id) + ks->n;
+
+        for (size_t i = 0; i < b->n_shards; i++)
+                n += b->shards[i]->state->keys.queue_ids.n_keys;
+        return n <= b->queue_ids_max && s->state->keys.queue_ids.n_keys < KEY_WINDOW_KEYS_MAX;
+}
+
+/* Returns false if the request has failed, because the shard cannot remember its new keys. */
+static bool
+admit_new_keys(struct request *r, const struct produce_keys *ks, const struct shard *s) {
+        const struct keys *stored = &s->state->keys;
+
+        if (ks->owner == KEY_OWNER_QUEUES) {
+                if (has_room_for_queue_ids(ks, s))
+                        return true;
+                request_fail(
+                        r,
+                        DRMQ_ERROR_THROTTLED,
+                        "The node has no memory for more de-duplication ids of this queue until older "
+                        "ones expire; send more slowly, or give the nodes more memory");
+                return false;
+        }
+        /* A retry would store the messages of the evicted ids again. The client halves the list. */
+        if (ks->n > 1 &&
+            ks->n > MIN(keys_room(stored, ks->owner, ks->topic_id),
+                        keys_room(stored, ks->owner | ks->owner_flags, ks->topic_id))) {
+                request_fail(
+                        r,
+                        DRMQ_ERROR_TOO_LARGE,
+                        "The shard cannot remember this many ids of this topic (limits.dedup_ids); send fewer at once");
+                return false;
+        }
+        return true;
+}
+
 bool once_admit(struct request *r,
                 const Drmq__Proto__ProduceRequest *q,
                 struct produce_keys **ret_keys) {
@@ -327,17 +365,8 @@ bool once_admit(struct request *r,
                              "The shard has too many jobs with ids; raise limits.dedup_ids");
                 return false;
         }
-        /* A retry would store the messages of the evicted ids again. The client halves the list. */
-        if (ks && !ks->has_duplicate && ks->n > 1 &&
-            ks->n > MIN(keys_room(&s->state->keys, ks->owner, q->once->topic_id),
-                        keys_room(
-                                &s->state->keys, ks->owner | ks->owner_flags, q->once->topic_id))) {
-                request_fail(
-                        r,
-                        DRMQ_ERROR_TOO_LARGE,
-                        "The shard cannot remember this many ids of this topic (limits.dedup_ids); send fewer at once");
+        if (ks && !ks->has_duplicate && !admit_new_keys(r, ks, s))
                 return false;
-        }
         if (ks && !ks->has_duplicate && r->frame.table.size > 0) {
                 ks->request = r;
                 ks->redrive = q->n_origin > 0 ? q : NULL;

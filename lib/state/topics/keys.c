@@ -27,16 +27,40 @@ static size_t class_of(uint64_t owner) {
         return (owner & KEY_OWNER_REQUESTS) != 0;
 }
 
+static bool is_queue_id(const struct key *k) {
+        return k->owner == KEY_OWNER_QUEUES;
+}
+
+static struct key_share *root_of(struct keys *ks, const struct key *k) {
+        return is_queue_id(k) ? &ks->queue_ids : ks->shares + class_of(k->owner);
+}
+
+/* Call it for each key in the order of by_age. */
+static void note_if_oldest(struct keys *ks, struct key *k) {
+        if (is_queue_id(k) && !ks->oldest_queue_id)
+                ks->oldest_queue_id = k;
+}
+
+static struct key *next_queue_id(const struct keys *ks, const struct key *k) {
+        for (struct list *l = k->by_age.next; l != &ks->by_age; l = l->next)
+                if (is_queue_id(CONTAINER_OF(l, struct key, by_age)))
+                        return CONTAINER_OF(l, struct key, by_age);
+        return NULL;
+}
+
 void keys_init(struct keys *ks) {
         *ks = (struct keys){ .window = { .n_max = KEYS_MAX, .age_ms = KEY_AGE_MS_MAX } };
         key_shares_init(ks->shares);
         key_shares_init(ks->shares + 1);
+        key_shares_init(&ks->queue_ids);
         list_init(&ks->by_age);
 }
 
 static void key_remove(struct keys *ks, struct key *k) {
         struct map tree = tree_of(ks, &k->hash);
 
+        if (k == ks->oldest_queue_id)
+                ks->oldest_queue_id = next_queue_id(ks, k);
         ks->n_results -= k->n_results;
         ks->n_keys--;
         ks->n_owned -= k->owner != KEY_OWNER_UNKNOWN;
@@ -54,7 +78,20 @@ void keys_clear(struct keys *ks) {
 }
 
 static bool key_has_expired(const struct keys *ks, const struct key *k, int64_t time_ms) {
-        return time_ms > ks->window.age_ms && k->time_ms < time_ms - ks->window.age_ms;
+        const int64_t age_ms = is_queue_id(k) ? QUEUE_ID_AGE_MS : ks->window.age_ms;
+
+        return time_ms > age_ms && k->time_ms < time_ms - age_ms;
+}
+
+bool keys_have_expired_queue_id(const struct keys *ks, int64_t time_ms) {
+        return ks->oldest_queue_id && key_has_expired(ks, ks->oldest_queue_id, time_ms);
+}
+
+uint64_t keys_of_queue(const struct keys *ks, uint64_t topic_id) {
+        const struct key_share *owner = key_shares_find(&ks->queue_ids, KEY_OWNER_QUEUES);
+        const struct key_share *topic = owner ? key_shares_find(owner, topic_id) : NULL;
+
+        return topic ? topic->n_keys : 0;
 }
 
 const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, int64_t time_ms) {
@@ -90,6 +127,8 @@ static void evict(struct keys *ks, struct key *k) {
 void keys_expire(struct keys *ks, int64_t time_ms) {
         const uint64_t n_results_max = MAX(ks->window.n_max, (uint64_t) KEY_RESULTS_MAX);
 
+        while (keys_have_expired_queue_id(ks, time_ms))
+                key_remove(ks, ks->oldest_queue_id);
         LIST_FOREACH(&ks->by_age, k, struct key, by_age) {
                 if (!key_has_expired(ks, k, time_ms))
                         break;
@@ -174,7 +213,7 @@ static int key_insert(struct keys *ks, struct key *k) {
 
         if (!ks->buckets)
                 ks->buckets = new0(struct map_node *, BUCKETS);
-        if (!ks->buckets || key_shares_add(ks->shares + class_of(k->owner), k) < 0) {
+        if (!ks->buckets || key_shares_add(root_of(ks, k), k) < 0) {
                 mem_free(k);
                 return -ENOMEM;
         }
@@ -183,6 +222,7 @@ static int key_insert(struct keys *ks, struct key *k) {
                 key_remove(ks, CONTAINER_OF(old, struct key, by_hash));
         *bucket_of(ks, &k->hash) = tree.root;
         list_append(&ks->by_age, &k->by_age);
+        note_if_oldest(ks, k);
         ks->n_keys++;
         ks->n_owned += k->owner != KEY_OWNER_UNKNOWN;
         ks->n_results += k->n_results;
@@ -293,7 +333,8 @@ void keys_encode(const struct state *s, struct byte_writer *w) {
 int keys_decode(struct state *s, struct byte_reader *b) {
         const uint64_t n = byte_reader_uleb(b);
 
-        if (n > ELEMENTSOF(s->keys.shares) * KEY_WINDOW_KEYS_MAX)
+        /* The ids of queues can exceed their limit by those that were in flight. */
+        if (n > (ELEMENTSOF(s->keys.shares) + 2) * KEY_WINDOW_KEYS_MAX)
                 return -EBADMSG;
         for (uint64_t i = 0; i < n; i++) {
                 _cleanup_(operation_done) struct operation op = {};
@@ -321,8 +362,9 @@ int key_owners_decode(struct state *s, struct byte_reader *b) {
                 key_shares_remove(k);
                 k->owner = byte_reader_uleb(b);
                 s->keys.n_owned += k->owner != KEY_OWNER_UNKNOWN;
-                if (key_shares_add(s->keys.shares + class_of(k->owner), k) < 0)
+                if (key_shares_add(root_of(&s->keys, k), k) < 0)
                         return -ENOMEM;
+                note_if_oldest(&s->keys, k);
         }
         return 0;
 }

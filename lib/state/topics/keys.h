@@ -11,6 +11,8 @@
  *      These limits hold separately for the owners with and without KEY_OWNER_REQUESTS.
  *      key-shares.h selects the keys to evict. Keys that a mirror has copied keep their times but are added last, so
  *      they may stay in memory after they have expired.
+ *  I2  The ids of KEY_OWNER_QUEUES are exempt from the window. Each stays for QUEUE_ID_AGE_MS and is never evicted,
+ *      so the leader must limit how many it logs.
  *
  * The operation GROUP_OP_KEY holds:
  *     hash (16 bytes), fingerprint (8 bytes), partition count, number of results, and for each result
@@ -26,12 +28,16 @@
 #include "base/bytes.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/queue-ids.h"
 #include "state/topics/key-shares.h"
 
 /* The owner of keys from earlier levels, and that of mirrors and of clients that are not users. */
 #define KEY_OWNER_UNKNOWN 0u
 #define KEY_OWNER_SHARED 1u
 #define KEY_OWNER_REQUESTS (UINT64_C(1) << 40)
+/* The owner of the de-duplication ids of SQS, which belong to their queue. */
+#define FEATURE_LEVEL_QUEUE_IDS 15u
+#define KEY_OWNER_QUEUES (UINT64_C(1) << 41)
 #define KEY_AUTO_PREFIX "drmq-auto-"
 
 /* The window of a shard that has logged none. */
@@ -98,6 +104,8 @@ struct keys {
                 *buckets; /* by hash; roots of trees, because a client can choose colliding ids */
         struct list by_age;
         struct key_share shares[2]; /* without and with KEY_OWNER_REQUESTS */
+        struct key_share queue_ids; /* those of KEY_OWNER_QUEUES */
+        struct key *oldest_queue_id;
         uint64_t n_keys, n_owned, n_results;
         struct key_window window;
         uint64_t n_evicted; /* keys removed before window.age_ms; in no checkpoint */
@@ -117,6 +125,10 @@ const struct key *keys_find(const struct keys *ks, const struct key_hash *hash, 
 void keys_prefetch(const struct keys *ks, const struct key_hash *hash, bool is_second);
 /* The number of keys that one entry can add for a topic without evicting any of those same keys. */
 uint64_t keys_room(const struct keys *ks, uint64_t owner, uint64_t topic_id);
+/* The number of ids of KEY_OWNER_QUEUES that a topic has. */
+uint64_t keys_of_queue(const struct keys *ks, uint64_t topic_id);
+/* Whether an entry at @time_ms would remove an id of KEY_OWNER_QUEUES. */
+bool keys_have_expired_queue_id(const struct keys *ks, int64_t time_ms);
 /* Overwrites the start of a hash with the id of a topic's partition 0. Whatever hash a mirror supplies, the result
  * cannot match a key of another topic. */
 struct key_hash key_hash_bind(const uint8_t hash[static sizeof(struct key_hash)],
@@ -135,7 +147,7 @@ void key_window_write(struct byte_writer *w, const struct key_window *window);
 int key_window_decode(struct state *s, struct byte_reader *b);
 /* The age of the oldest key at @time_ms, or 0 if there is none. */
 int64_t keys_oldest_ms(const struct keys *ks, int64_t time_ms);
-/* Restores I1 at the end of an entry. */
+/* Restores I1 and I2 at the end of an entry. */
 void keys_expire(struct keys *ks, int64_t time_ms);
 
 /* The checkpoint sections (state/sections.h). */

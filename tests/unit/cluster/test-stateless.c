@@ -350,7 +350,7 @@ TEST(a_receipt_deletes_a_message_after_its_lease_unless_it_is_leased_again, .tim
         cluster_fixture_done(&f);
 }
 
-static int send_within(struct cluster_fixture *f, uint32_t max_age_ms) {
+static int send_within(struct cluster_fixture *f, const char *id, uint32_t max_age_ms) {
         const struct producer_message m = { .topic = "t",
                                             .timestamp_ms = sim_world_wall_ms(f->world) };
         struct positions p;
@@ -359,7 +359,7 @@ static int send_within(struct cluster_fixture *f, uint32_t max_age_ms) {
         client_begin(&c, f);
         ASSERT_OK(
                 once_new(c.roster,
-                         &(struct once_config){ .key = "id",
+                         &(struct once_config){ .key = id,
                                                 .is_id = true,
                                                 .max_age_ms = max_age_ms,
                                                 .messages = &m,
@@ -374,14 +374,32 @@ TEST(an_id_that_is_older_than_the_window_of_its_request_is_replaced, .timeout_se
         struct cluster_fixture f;
 
         begin(&f);
-        ASSERT_EQ(send_within(&f, 10000), 0);
+        ASSERT_EQ(send_within(&f, "id", 10000), 0);
         cluster_fixture_run(&f, 7 * USEC_PER_SEC);
-        ASSERT_EQ(send_within(&f, 10000), 1);
+        ASSERT_EQ(send_within(&f, "id", 10000), 1);
         cluster_fixture_run(&f, 4 * USEC_PER_SEC);
-        ASSERT_EQ(send_within(&f, 0), 1);
-        ASSERT_EQ(send_within(&f, 10000), 0);
-        ASSERT_EQ(send_within(&f, 10000), 1);
+        ASSERT_EQ(send_within(&f, "id", 0), 1);
+        ASSERT_EQ(send_within(&f, "id", 10000), 0);
+        ASSERT_EQ(send_within(&f, "id", 10000), 1);
         ASSERT_EQ(n_stored(&f), 2);
+        cluster_fixture_done(&f);
+}
+
+TEST(a_queue_is_throttled_until_its_ids_have_expired, .timeout_sec = 120) {
+        struct cluster_fixture f;
+
+        begin(&f);
+        for (unsigned i = 0; i < f.n_servers; i++)
+                f.servers[i].broker->queue_ids_max = 4;
+        ASSERT_EQ(send_within(&f, "a", QUEUE_ID_AGE_MS), 0);
+        ASSERT_EQ(send_within(&f, "b", QUEUE_ID_AGE_MS), 0);
+        ASSERT_ERROR(send_within(&f, "c", QUEUE_ID_AGE_MS), ETOOMANYREFS);
+        ASSERT_EQ(send_within(&f, "a", QUEUE_ID_AGE_MS), 1);
+        ASSERT_EQ(n_stored(&f), 2);
+
+        cluster_fixture_run(&f, (QUEUE_ID_AGE_MS + 5000) * USEC_PER_MSEC);
+        ASSERT_EQ(send_within(&f, "c", QUEUE_ID_AGE_MS), 0);
+        ASSERT_EQ(send_within(&f, "a", QUEUE_ID_AGE_MS), 0);
         cluster_fixture_done(&f);
 }
 
@@ -430,7 +448,7 @@ TEST(overlapping_batches_store_each_id_once_while_leaders_change, .timeout_sec =
         unsigned n_left = 2 * IDS;
 
         begin(&f);
-        ASSERT_EQ(send_within(&f, 0), 0);
+        ASSERT_EQ(send_within(&f, "id", 0), 0);
         set_partitions(&f, 4);
         for (unsigned k = 0; k < 2; k++) {
                 client_begin(c + k, &f);
@@ -500,7 +518,7 @@ TEST(a_malformed_list_of_ids_is_rejected, .timeout_sec = 60) {
         struct broker_client c;
 
         begin(&f);
-        ASSERT_EQ(send_within(&f, 0), 0);
+        ASSERT_EQ(send_within(&f, "id", 0), 0);
         home = state_topic(broker_metadata_state(wait_leader(&f, 0)->broker), "t")->partitions[0];
         f.address = (struct address){ .host = wait_leader(&f, home->shard)->name,
                                       .port = SIM_SERVER_PORT };

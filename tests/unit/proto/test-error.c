@@ -37,7 +37,8 @@ TEST(codes_are_what_they_were) {
         ASSERT_EQ(DRMQ_ERROR_WRONG_OFFSET, 58);
         ASSERT_EQ(DRMQ_ERROR_CONFLICT, 60);
         ASSERT_EQ(DRMQ_ERROR_TOPIC_FULL, 61);
-        ASSERT_EQ(_DRMQ_ERROR_MAX, 62);
+        ASSERT_EQ(DRMQ_ERROR_THROTTLED, 62);
+        ASSERT_EQ(_DRMQ_ERROR_MAX, 63);
 }
 
 TEST(each_code_has_name_words_and_errno) {

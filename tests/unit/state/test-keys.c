@@ -16,13 +16,18 @@ static struct key_hash hash_of(uint64_t number) {
 }
 
 /* Applies one entry with the keys from @first on. */
-static void
-apply(struct state *s, int64_t time_ms, uint64_t first, uint64_t n, uint32_t n_results) {
+static void apply_of(struct state *s,
+                     uint64_t owner,
+                     int64_t time_ms,
+                     uint64_t first,
+                     uint64_t n,
+                     uint32_t n_results) {
         _cleanup_(mem_freep) struct key *k =
                 mem_alloc0(sizeof(*k) + n_results * sizeof(k->results[0]));
         _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
 
         ASSERT_TRUE(k);
+        k->owner = owner;
         k->n_partitions = MAX(n_results, 1u);
         k->n_results = n_results;
         for (uint64_t i = first; i < first + n; i++) {
@@ -39,6 +44,11 @@ apply(struct state *s, int64_t time_ms, uint64_t first, uint64_t n, uint32_t n_r
                                                .kind = ENTRY_GROUP,
                                                .body = w.data,
                                                .body_bytes = (uint32_t) w.size }));
+}
+
+static void
+apply(struct state *s, int64_t time_ms, uint64_t first, uint64_t n, uint32_t n_results) {
+        apply_of(s, KEY_OWNER_UNKNOWN, time_ms, first, n, n_results);
 }
 
 static const struct key *find(const struct state *s, uint64_t number, int64_t time_ms) {
@@ -112,6 +122,29 @@ TEST(a_logged_window_takes_effect_at_its_entry_and_survives_a_checkpoint) {
         ASSERT_OK(state_decode(copy, w.data, w.size));
         keys_expire(&copy->keys, s->time_ms + 2 * KEY_AGE_MS_MAX);
         ASSERT_EQ(copy->keys.n_keys, KEYS_MAX + 1);
+}
+
+TEST(the_id_of_a_queue_lasts_five_minutes_whatever_the_window) {
+        _cleanup_(state_freep) struct state *s = NULL, *copy = NULL;
+        _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+
+        ASSERT_OK(state_new(&s));
+        apply(s, START_MS, 100, 1, 1);
+        apply_of(s, KEY_OWNER_QUEUES, START_MS, 0, 20, 1);
+        apply(s, START_MS, 101, 1, 1);
+        apply_of(s, KEY_OWNER_QUEUES, START_MS + 1000, 0, 1, 1); /* replaces the oldest */
+        ASSERT_OK(state_encode(s, &w));
+        ASSERT_OK(state_new(&copy));
+        ASSERT_OK(state_decode(copy, w.data, w.size));
+
+        set_window(s, 10, 1000);
+        apply(s, START_MS + QUEUE_ID_AGE_MS, 0, 0, 0);
+        ASSERT_TRUE(find(s, 1, s->time_ms) && !find(s, 100, s->time_ms));
+        ASSERT_EQ(s->keys.queue_ids.n_keys, 20);
+
+        apply(copy, START_MS + QUEUE_ID_AGE_MS + 1, 0, 0, 0);
+        ASSERT_TRUE(find(copy, 0, copy->time_ms) && find(copy, 100, copy->time_ms));
+        ASSERT_EQ(copy->keys.n_keys, 3);
 }
 
 TEST(a_checkpoint_keeps_the_keys_and_rejects_unknown_sections) {
