@@ -57,14 +57,17 @@ static bool find_prefixes(void) {
         return true;
 }
 
+/* Returns why @a is a deny that can match nobody, or NULL. */
+static const char *find_mistake(const struct drmq_acl *a) {
+        if (!word_is(a->permission, "deny"))
+                return NULL;
+        return deny_mistake(a->principal, a->host, streq(a->resource, "topic") ? a->name : NULL);
+}
+
 void warn_if_mistaken(const struct drmq_acl *a) {
         static const char prefixed[] = ACL_GROUP_PREFIX "oidc:";
         const size_t n = strlen(prefixed);
-        const char *mistake = word_is(a->permission, "deny")
-                                      ? deny_mistake(a->principal,
-                                                     a->host,
-                                                     streq(a->resource, "topic") ? a->name : NULL)
-                                      : NULL;
+        const char *mistake = find_mistake(a);
 
         if (mistake)
                 log_warning("The deny of %s on %s %s for %s stops nobody: %s",
@@ -140,6 +143,13 @@ static int change(const struct view *v, char **args, bool adds) {
                 log_error("%s", problem);
                 return EXIT_USAGE;
         }
+        for (size_t i = 0; adds && i < n; i++)
+                if (find_mistake(acls + i)) {
+                        log_error("The deny for %s would stop nobody: %s",
+                                  principal,
+                                  find_mistake(acls + i));
+                        return EXIT_USAGE;
+                }
 
         r = (adds ? drmq_acl_add : drmq_acl_remove)(v->client, acls, n);
         if (r < 0)

@@ -715,7 +715,8 @@ overwrite() {
 
 @test "a deny that can match nobody" {
         cluster_start 1
-        drmqctl acl add 'oidc:*' deny read --topic orders
+        printf '%s\n' '[acl User:oidc:*]' 'deny = read topic orders' >"$BATS_TEST_TMPDIR/deny.conf"
+        drmqctl apply "$BATS_TEST_TMPDIR/deny.conf"
         in_tools deny-ineffective '1 deny ACL can match nobody'
 }
 

@@ -139,12 +139,17 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         for name in unknown none; do drmqctl schedules remove "$name"; done
 }
 
-@test "a deny that can match nobody gets a warning, and is reported while it is stored" {
+@test "a deny that can match nobody is rejected by acl add, and is reported while it is stored" {
         is_reported() { drmqctl status --json | jq -en 'input.problems | any(.code == "deny-ineffective")'; }
 
         cd "$BATS_TEST_TMPDIR"
         for principal in 'oidc:*' 'Group:dev*' 'oicd:bob' 'bob smith'; do
-                drmqctl acl add "$principal" deny read --topic orders 2>&1 | grep 'stops nobody'
+                run -2 drmqctl acl add "$principal" deny read --topic orders
+                [[ $output == *'would stop nobody'* ]]
+        done
+        for principal in 'User:oidc:*' 'Group:dev*' 'User:oicd:bob'; do
+                printf '%s\n' "[acl $principal]" 'deny = read topic orders' >deny.conf
+                drmqctl apply deny.conf
                 drmqctl acl list 2>&1 >/dev/null | grep -F "$principal stops nobody"
                 is_reported
                 drmqctl acl remove "$principal" deny read --topic orders
