@@ -750,13 +750,9 @@ static int parse_to(enum drmq_from *ret, int64_t *ret_value) {
         return EXIT_USAGE;
 }
 
-/* An offset that is not there stands for the nearest one that is: that is said, as it may be a slip. Return:
- * 0; negative errno, logged. */
-static int warn_of_offset(const struct view *v,
-                          const char *group,
-                          const char *topic,
-                          uint32_t partition,
-                          uint64_t offset) {
+/* The brokers would replace an offset that does not exist with the nearest one. Return: 0; negative errno, logged. */
+static int
+check_offset(const struct view *v, const char *topic, uint32_t partition, uint64_t offset) {
         const struct drmq_partition_info *p;
         const struct drmq_topic_usage *usage;
         const struct drmq_topic_info *t;
@@ -773,22 +769,25 @@ static int warn_of_offset(const struct view *v,
                 return 0; /* which is refused */
 
         p = &t->partitions[partition];
-        if (offset > p->next_offset && !is_acked)
-                log_warning("Offset %" PRIu64 " is past the end of %s/%" PRIu32 ": group %s "
-                            "will resume at the end, offset %" PRIu64,
-                            offset,
-                            topic,
-                            partition,
-                            group,
-                            p->next_offset);
-        else if (offset < p->first_offset)
-                log_warning("Offset %" PRIu64 " of %s/%" PRIu32 " no longer exists: group %s "
-                            "will resume at the first available offset, %" PRIu64,
-                            offset,
-                            topic,
-                            partition,
-                            group,
-                            p->first_offset);
+        if (offset > p->next_offset && !is_acked) /* there the broker refuses, and logs it */
+                return log_error_errno(-ERANGE,
+                                       "Offset %" PRIu64 " is past the end of %s/%" PRIu32
+                                       ", which is offset %" PRIu64
+                                       ". To resume there, use --to end",
+                                       offset,
+                                       topic,
+                                       partition,
+                                       p->next_offset);
+        if (offset < p->first_offset)
+                return log_error_errno(
+                        -ERANGE,
+                        "Offset %" PRIu64 " of %s/%" PRIu32
+                        " no longer exists. To resume at the first available offset, %" PRIu64
+                        ", use --to beginning",
+                        offset,
+                        topic,
+                        partition,
+                        p->first_offset);
         return 0;
 }
 
@@ -809,7 +808,7 @@ static int groups_reset(char **args, size_t n_args, void *userdata) {
         if (r == 0 && from == DRMQ_FROM_OFFSET) {
                 r = find_partition(v, args[1], &partition);
                 if (r == 0)
-                        r = warn_of_offset(v, args[0], args[1], partition, (uint64_t) value);
+                        r = check_offset(v, args[1], partition, (uint64_t) value);
         }
         if (r == 0)
                 r = ordered_group_check_empty(v, "reset", args[0], args[1]);

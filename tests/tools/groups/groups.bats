@@ -163,13 +163,13 @@ give_up() {
         drmqctl groups reset "$group" "$topic" --to 8
         timeout 30 drmq-recv "$topic" -g "$group" -n 2 | cmp - <(seq 9 10)
 
-        # The offset behind the last one is the end; what is further is taken for it, and that is said.
+        # The offset behind the last one is the end, and anything further is rejected.
         run_timeout drmqctl groups reset "$group" "$topic" --to 10
         expect 0
         silent
         run_timeout drmqctl groups reset "$group" "$topic" --to 11
-        expect 0
-        says "Offset 11 is past the end of $topic/0: group $group will resume at the end, offset 10"
+        expect 1
+        says "Offset 11 is past the end of $topic/0, which is offset 10"
         group_is ".lag == 0"
 
         run_timeout drmqctl groups reset "$group" "$topic"

@@ -309,8 +309,8 @@ $((first + 1))"
         [ "$(drmq-recv "$topic" --from -1h -n 1 -f %o)" = "$first" ]
 
         run_timeout drmqctl groups reset g "$topic" --to 3
-        expect 0
-        says "Offset 3 of $topic/0 no longer exists: group g will resume at the first available offset, $first"
-        [ "$(drmq-recv "$topic" --single -g g -n 1 -f %o)" = "$first" ]
+        expect 1
+        says "Offset 3 of $topic/0 no longer exists. To resume at the first available offset, $first, use --to beginning"
+        [ "$(drmq-recv "$topic" --single -g g -n 1 -f %o)" = $((first + 3)) ]
         stop_drmqd "$topic"
 }
