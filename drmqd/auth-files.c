@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/auth-files.h"
 
-#include <limits.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sysexits.h>
 #include <unistd.h>
 
 #include "auth/auth.h"
+#include "base/alloc.h"
 #include "base/logging.h"
 #include "base/messages.h"
 #include "base/optional-file.h"
@@ -16,19 +15,16 @@
 #define METRICS_TOKEN_BYTES_MIN 16u
 
 /* Leaves @ret empty if there is no such file. */
-static int read_one(const char *path,
+static int read_one(const char *configured,
                     const char *credential,
                     const char *what,
                     size_t length_min,
                     char ret[static PASSWORD_BYTES_MAX + 1]) {
-        const char *directory = getenv("CREDENTIALS_DIRECTORY");
-        char found[PATH_MAX];
+        _cleanup_(mem_freep) char *path = NULL;
         int r;
 
-        if (!path && directory) {
-                (void) snprintf(found, sizeof(found), "%s/%s", directory, credential);
-                path = optional_file_exists(found) ? found : NULL;
-        }
+        if (optional_file_find(configured, getenv("CREDENTIALS_DIRECTORY"), credential, &path) < 0)
+                return EX_CONFIG;
         if (!path)
                 return EX_OK;
 

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/bucket.h"
 
-#include <limits.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "base/alloc.h"
 #include "base/logging.h"
 #include "base/messages.h"
 #include "base/optional-file.h"
@@ -29,7 +28,7 @@ int bucket_open(const struct config *c, bool is_check, struct io_bucket **ret) {
                 .may_lack_files = !is_check,
         };
         struct io_bucket_error error;
-        char path[PATH_MAX];
+        _cleanup_(mem_freep) char *path = NULL;
 
         if (!config.url) {
                 if (config.credentials_file)
@@ -41,10 +40,9 @@ int bucket_open(const struct config *c, bool is_check, struct io_bucket **ret) {
                 return EX_OK;
         }
 
-        if (!config.credentials_file && directory) {
-                (void) snprintf(path, sizeof(path), "%s/cold-credentials", directory);
-                config.credentials_file = optional_file_exists(path) ? path : NULL;
-        }
+        if (optional_file_find(config.credentials_file, directory, "cold-credentials", &path) < 0)
+                return EX_CONFIG;
+        config.credentials_file = path;
         if (c->is_drill)
                 s3_config_from_environment(&config);
         if (s3_open(&config, ret, &error) >= 0) {

@@ -43,20 +43,6 @@ static int no_memory(void) {
         return EX_OSERR;
 }
 
-/* Sets *@ret to the configured path, or to the credential if it exists. Returns false without memory. */
-static bool
-find_file(const char *configured, const char *credentials, const char *name, char **ret) {
-        if (!configured && !credentials)
-                return true;
-
-        *ret = configured ? mem_strdup(configured) : mem_asprintf("%s/%s", credentials, name);
-        if (!*ret)
-                return false;
-        if (!configured && !optional_file_exists(*ret))
-                *ret = mem_free(*ret);
-        return true;
-}
-
 /* The context that has the certificate, if any has. */
 static struct tls_context *main_context(const struct certificates *t) {
         return t->clients ?: t->nodes;
@@ -229,11 +215,13 @@ int certificates_open(struct certificates *t,
         const char *problem;
         int r;
 
-        if (!find_file(c->tls.certificate_file, credentials, "tls-certificate", &f.certificate) ||
-            !find_file(c->tls.key_file, credentials, "tls-key", &f.key) ||
-            !find_file(c->tls.client_ca_file, credentials, "tls-client-ca", &f.client_ca) ||
-            !find_file(c->tls.node_ca_file, credentials, "tls-node-ca", &f.node_ca))
-                return no_memory();
+        if (optional_file_find(
+                    c->tls.certificate_file, credentials, "tls-certificate", &f.certificate) < 0 ||
+            optional_file_find(c->tls.key_file, credentials, "tls-key", &f.key) < 0 ||
+            optional_file_find(c->tls.client_ca_file, credentials, "tls-client-ca", &f.client_ca) <
+                    0 ||
+            optional_file_find(c->tls.node_ca_file, credentials, "tls-node-ca", &f.node_ca) < 0)
+                return EX_CONFIG;
         problem = check_files(c, &f, has_secret);
         if (problem)
                 return start_failed(problem);

@@ -33,11 +33,14 @@ static char *why_not(const char *key, const struct config_key *k) {
 }
 
 /* Return: 0; -EINVAL, -ERANGE: @reterr_text says why, and is a new string; -ENOMEM. */
-static int
-assign(struct config *c, const struct config_key *k, const char *value, char **reterr_text) {
+static int assign(struct config *c,
+                  const struct config_key *k,
+                  const char *value,
+                  enum config_source source,
+                  char **reterr_text) {
         int r;
 
-        r = config_assign(c, k, value, CONFIG_CLUSTER, /* where= */ "");
+        r = config_assign(c, k, value, source, /* where= */ "");
         if (r >= 0 || r == -ENOMEM)
                 return r;
 
@@ -59,7 +62,8 @@ int config_judge_setting(const char *key, const char *value, char **reterr_text)
         }
 
         config_init(&scratch);
-        r = assign(&scratch, k, value, reterr_text);
+        /* A new value follows the rules for one that is typed, which are stricter than those for a stored one. */
+        r = assign(&scratch, k, value, CONFIG_COMMAND_LINE, reterr_text);
         config_done(&scratch);
         return r == -ERANGE ? -EINVAL : r;
 }
@@ -91,14 +95,8 @@ int config_add_cluster(struct config *c,
                 else if (c->origins[k - config_keys].source > CONFIG_CLUSTER)
                         r = 0; /* the node's own word */
                 else {
-                        r = assign(c, k, s->value, &why);
-                        if (r >= 0)
-                                r = config_note_bare_duration(notes,
-                                                              k,
-                                                              s->value,
-                                                              "Cluster-wide setting",
-                                                              /* file= */ NULL);
-                        else if (why)
+                        r = assign(c, k, s->value, CONFIG_CLUSTER, &why);
+                        if (why)
                                 r = config_notes_add(notes,
                                                      LOG_WARNING,
                                                      /* file= */ NULL,

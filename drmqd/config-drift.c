@@ -62,7 +62,14 @@ void config_drift_report(const struct config_drift *d,
                             node_id,
                             PROBLEM_NO_SHARD,
                             "the configuration files have become invalid, so a restart would fail");
-        if (d->key)
+        if (d->has_new_peers && is_alone)
+                problem_add(
+                        l,
+                        PROBLEM_CONFIG_CHANGED,
+                        node_id,
+                        PROBLEM_NO_SHARD,
+                        "the configuration files name other nodes, but this node is a cluster of its own, so a restart would fail");
+        else if (d->key)
                 problem_add(l,
                             PROBLEM_CONFIG_CHANGED,
                             node_id,
@@ -77,11 +84,4 @@ void config_drift_report(const struct config_drift *d,
                         node_id,
                         PROBLEM_NO_SHARD,
                         "the gateway is not checked and uses only one node until \"drmqctl cluster address\" has run on its machine");
-        if (d->has_new_peers && is_alone)
-                problem_add(
-                        l,
-                        PROBLEM_PEERS_IGNORED,
-                        0,
-                        PROBLEM_NO_SHARD,
-                        "this node is a cluster of its own, although its configuration names other nodes");
 }

@@ -24,15 +24,16 @@
 #include "base/fs.h"
 #include "base/text/ini.h"
 #include "drmqd/config-cluster.h"
-#include "drmqd/config-invisible.h"
 #include "drmqd/config-names.h"
 #include "drmqd/config-peers.h"
+#include "drmqd/config-stray.h"
 #include "proto/frame.h"
 #include "state/cluster/cluster.h"
 
 #define ENVIRONMENT_PREFIX "DRMQ_"
 /* All nodes of a machine read the files of this name. */
 #define MACHINE_NAME "drmq"
+#define UNKNOWN_ADVICE "; remove it, or see drmq.conf(5) for the right name"
 
 /* Notes */
 
@@ -76,31 +77,6 @@ int config_notes_add(struct config_notes *n, int level, const char *file, const 
         return 0;
 }
 
-int config_note_bare_duration(struct config_notes *notes,
-                              const struct config_key *k,
-                              const char *value,
-                              const char *place,
-                              const char *file) {
-        char meaning[FORMAT_MAX];
-        usec_t usec;
-
-        if (k->type != CONFIG_DURATION || !duration_lacks_unit(value) ||
-            parse_duration(value, &usec) < 0)
-                return 0;
-
-        return config_notes_add(notes,
-                                LOG_WARNING,
-                                file,
-                                "%s: %s=%s means %s, because bare numbers are seconds. Add a unit, "
-                                "as in %ss or %sms",
-                                place,
-                                k->name,
-                                value,
-                                format_duration(meaning, usec),
-                                value,
-                                value);
-}
-
 /* One assignment */
 
 /* @place: where it stands, as people read it. */
@@ -115,9 +91,7 @@ static int assign(struct config *c,
         int r;
 
         r = config_assign(c, k, value, source, place);
-        if (r >= 0)
-                return config_note_bare_duration(notes, k, value, place, file);
-        if (r == -ENOMEM)
+        if (r >= 0 || r == -ENOMEM)
                 return r;
 
         why = config_key_complain(k, value, r);
@@ -145,57 +119,30 @@ static int read_section(struct file_reader *f, const struct ini_line *line) {
         if (!suggestion)
                 return -ENOMEM;
         return config_notes_add(f->notes,
-                                LOG_WARNING,
+                                LOG_ERR,
                                 f->name,
-                                "%s:%u: Unknown section [%s], which is ignored%s",
+                                "%s:%u: Unknown section [%s]%s",
                                 f->name,
                                 line->number,
                                 line->section,
-                                suggestion);
+                                suggestion[0] ? suggestion : UNKNOWN_ADVICE);
 }
 
-static int try_value(const struct config_key *k, const char *value) {
-        struct config scratch;
-        int r;
-
-        config_init(&scratch);
-        r = config_assign(&scratch, k, value, CONFIG_FILE, /* where= */ "");
-        config_done(&scratch);
-        return r;
-}
-
-/* Quotes and a trailing comment are dropped, unless the value is valid with them. A path is, and a
- * node may already have its data there, so the path stays as written and gets a warning. That does
- * not apply to [cold], which no release has read in that way. */
+/* Quotes and a trailing comment are dropped. A path stays as written, because a node may already have its data
+ * there: see config_check_stray(). That does not apply to [cold], which no release has read in that way. */
 static int
 read_value(struct file_reader *f, const struct config_key *k, const struct ini_line *line) {
         _cleanup_(mem_freep) char *place = mem_asprintf("%s:%u", f->name, line->number);
-        _cleanup_(mem_freep) char *plain = mem_strdup(line->value);
-        bool has_comment;
-        int r;
+        _cleanup_(mem_freep) char *value = mem_strdup(line->value);
 
-        if (!place || !plain)
+        if (!place || !value)
                 return -ENOMEM;
 
-        has_comment = ini_cut_comment(plain, /* is_list= */ k->type >= CONFIG_PEERS);
-        r = ini_cut_quotes(plain) || has_comment ? try_value(k, line->value) : -EINVAL;
-        if (r == -ENOMEM)
-                return r;
-        if (r < 0 || strncmp(k->name, "cold.", strlen("cold.")) == 0)
-                return assign(f->config, k, plain, f->source, place, f->name, f->notes);
-
-        r = config_notes_add(f->notes,
-                             LOG_WARNING,
-                             f->name,
-                             "%s: %s is \"%s\", because %s",
-                             place,
-                             k->name,
-                             line->value,
-                             has_comment
-                                     ? "a comment after a path is part of the path. Move the "
-                                       "comment to its own line"
-                                     : "quotes around a path are part of the path. Remove them");
-        return r < 0 ? r : assign(f->config, k, line->value, f->source, place, f->name, f->notes);
+        if (!config_key_is_path(k) || strncmp(k->name, "cold.", strlen("cold.")) == 0) {
+                (void) ini_cut_comment(value, /* is_list= */ k->type >= CONFIG_PEERS);
+                (void) ini_cut_quotes(value);
+        }
+        return assign(f->config, k, value, f->source, place, f->name, f->notes);
 }
 
 static int read_assignment(struct file_reader *f, const struct ini_line *line) {
@@ -214,22 +161,22 @@ static int read_assignment(struct file_reader *f, const struct ini_line *line) {
         if (k)
                 return read_value(f, k, line);
 
-        if (f->notes->n_others > CONFIG_NOTES_MAX)
+        if (f->notes->n_errors > CONFIG_NOTES_MAX)
                 return 0;
         text = config_suggest(line->section, line->key);
         if (!text)
                 return -ENOMEM;
         return config_notes_add(f->notes,
-                                LOG_WARNING,
+                                LOG_ERR,
                                 f->name,
-                                "%s:%u: Unknown key \"%s\" %s%s%s, which is ignored%s",
+                                "%s:%u: Unknown key \"%s\" %s%s%s%s",
                                 f->name,
                                 line->number,
                                 line->key,
                                 line->section ? "in [" : "outside of a section",
                                 line->section ? line->section : "",
                                 line->section ? "]" : "",
-                                text);
+                                text[0] ? text : UNKNOWN_ADVICE);
 }
 
 static int on_line(void *userdata, const struct ini_line *line) {
@@ -774,7 +721,7 @@ int config_check(const struct config *c, struct config_notes *notes) {
 
         r = check_addresses(c, notes);
         if (r >= 0)
-                r = config_check_invisible(c, notes);
+                r = config_check_stray(c, notes);
         if (r >= 0)
                 r = check_cluster(c, notes);
         if (r < 0)

@@ -10,7 +10,7 @@
  * needs none of it.
  *
  * Nothing is printed here: what there is to say is gathered in struct config_notes. Unknown keys
- * are warnings, with the nearest that there is; malformed values are errors.
+ * in a file are errors, with the nearest that there is, and so are malformed values.
  */
 
 #include "drmqd/config.h"
@@ -57,13 +57,6 @@ void config_notes_done(struct config_notes *n);
  * that there is more. */
 int config_notes_add(struct config_notes *n, int level, const char *file, const char *format, ...)
         _printf_(4, 5);
-/* Adds a warning if @value is a duration without a unit, because other brokers count milliseconds.
- * @place says where it was set. -ENOMEM. */
-int config_note_bare_duration(struct config_notes *notes,
-                              const struct config_key *k,
-                              const char *value,
-                              const char *place,
-                              const char *file);
 
 /**
  * config_load() - the configuration of a node, from all sources

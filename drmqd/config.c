@@ -398,6 +398,10 @@ const struct config_key *config_key_find(const char *name, size_t n) {
         return NULL;
 }
 
+bool config_key_is_path(const struct config_key *k) {
+        return k->type == CONFIG_PATH || k->type == CONFIG_FILENAME;
+}
+
 /* In the largest unit that leaves no rest. */
 static char *format_size(char dest[static FORMAT_MAX], uint64_t n_bytes) {
         static const char units[] = "\0KMGTPE";
@@ -504,6 +508,14 @@ static int check_url(const char *text, struct io_bucket_error *error) {
         return s3_url_parse(&config, &url, error);
 }
 
+/* Other brokers count milliseconds or hours, and a wrong guess can delete messages. */
+static bool lacks_unit(const struct config_key *k, const char *value) {
+        usec_t usec;
+
+        return k->type == CONFIG_DURATION && duration_lacks_unit(value) &&
+               parse_duration(value, &usec) >= 0 && usec > 0;
+}
+
 char *config_key_complain(const struct config_key *k, const char *value, int error) {
         _cleanup_(mem_freep) char *wanted = config_key_describe(k);
         struct io_bucket_error problem;
@@ -513,6 +525,13 @@ char *config_key_complain(const struct config_key *k, const char *value, int err
         /* A URL is not quoted, because it could contain a password. */
         if (k->type == CONFIG_URL && check_url(value, &problem) < 0)
                 return mem_asprintf("%s: %s", k->name, problem.text);
+        if (error == -EINVAL && lacks_unit(k, value))
+                return mem_asprintf("%s=%s needs a unit, as in %sms, %ss or %sd",
+                                    k->name,
+                                    value,
+                                    value,
+                                    value,
+                                    value);
 
         return wanted ? mem_asprintf("\"%s\" is %s for %s: it takes %s (default %s)",
                                      value,
@@ -807,6 +826,10 @@ int config_assign(struct config *c,
                 return 0;
         }
 
+        /* A cluster may have stored a bare number, which means seconds. */
+        if (source != CONFIG_CLUSTER && lacks_unit(k, value))
+                return -EINVAL;
+
         copy = mem_strdup(where);
         if (!copy)
                 return -ENOMEM;
@@ -965,6 +988,7 @@ int config_settings_new(const struct config *c, struct broker_setting **ret) {
                         .where = mem_strdup(origin->where ? origin->where : ""),
                         .pending = mem_strdup(c->pending[i] ? c->pending[i] : ""),
                         .can_reload = k->can_reload,
+                        .is_time = k->type == CONFIG_DURATION,
                 };
                 add_aliases(s, c, k);
                 if (!s->name || !s->value || !s->default_value || !s->source || !s->where ||

@@ -131,6 +131,7 @@ void config_done(struct config *c);
 
 /* NULL: there is none of that name, of @n characters. */
 const struct config_key *config_key_find(const char *name, size_t n);
+bool config_key_is_path(const struct config_key *k);
 /* "a size from 1M to 1G, or off" in a new string; NULL: no memory. */
 char *config_key_describe(const struct config_key *k);
 /* Why config_assign() gave @error: "\"1X\" is malformed for log.reserve: it takes …" in a new string;

@@ -123,7 +123,7 @@ static bool load_ring(struct rotation *r, enum key_kind kind, bool is_first) {
                 if (next.paths[i] && (access(path = next.paths[i], F_OK) >= 0 || errno != ENOENT))
                         problem = load_key(r->config, kind, &next, i);
         if (!problem && !is_first && !next.keys[SLOT_CURRENT].bytes)
-                problem = "its file is gone";
+                problem = "its file is gone, or its directory cannot be read";
 
         ring->stamp = next.stamp;
         ring->problem = problem;

@@ -105,15 +105,9 @@ int secret_read(const struct config *c, const char *credentials, struct secret *
         assert(ret);
 
         *ret = (struct secret){};
-        if (c->secret_file)
-                return read_from(c->secret_file, /* is_checked= */ true, ret);
-        if (!credentials)
-                return EX_OK;
-
-        path = mem_asprintf("%s/" CREDENTIAL, credentials);
-        if (!path)
-                return no_memory();
-        return optional_file_exists(path) ? read_from(path, /* is_checked= */ false, ret) : EX_OK;
+        if (optional_file_find(c->secret_file, credentials, CREDENTIAL, &path) < 0)
+                return EX_CONFIG;
+        return path ? read_from(path, /* is_checked= */ c->secret_file != NULL, ret) : EX_OK;
 }
 
 void secret_done(struct secret *s) {
@@ -169,24 +163,19 @@ int secret_check(const struct secret *s,
         return EX_OK;
 }
 
-static char *find_credential(const char *credentials, const char *name) {
-        char *path = credentials ? mem_asprintf("%s/%s", credentials, name) : NULL;
-
-        return path && !optional_file_exists(path) ? mem_free(path) : path;
-}
-
 int secret_read_for_join(const struct config *c, struct join_secrets *ret) {
         const char *credentials = getenv("CREDENTIALS_DIRECTORY");
-        _cleanup_(mem_freep) char *secret = find_credential(credentials, CREDENTIAL),
-                                  *token = find_credential(credentials, "metrics-token");
-        const char *const paths[] = { c->secret_file ?: secret,
-                                      c->metrics_token_file ?: token,
-                                      c->tls.issuer_file };
+        _cleanup_(mem_freep) char *secret = NULL, *token = NULL;
         char **const texts[] = { &ret->secret, &ret->metrics_token, &ret->issuer };
 
         if (!c->accepts_join_tokens)
                 return -EPERM;
-        for (size_t i = 0; i < ELEMENTSOF(paths); i++) {
+        if (optional_file_find(c->secret_file, credentials, CREDENTIAL, &secret) < 0 ||
+            optional_file_find(c->metrics_token_file, credentials, "metrics-token", &token) < 0)
+                return -EIO;
+
+        for (size_t i = 0; i < ELEMENTSOF(texts); i++) {
+                const char *const paths[] = { secret, token, c->tls.issuer_file };
                 const int r = paths[i] ? fs_read_file(paths[i], PEM_BYTES_MAX, texts[i], NULL) : 0;
 
                 if (r < 0) {

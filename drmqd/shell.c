@@ -177,16 +177,24 @@ static void on_broker_event_done(void *userdata) {
         stream_hold_handshakes(s->loop, s->broker && broker_has_login_backlog(s->broker));
 }
 
-static void warn_peers_ignored(const struct config *c) {
-        log_event(LOG_WARNING,
-                  DRMQ_MESSAGE_PEERS_IGNORED,
-                  FIELDS(FIELD_FILE(c->data_dir)),
-                  "%s is ignored: %s already belongs to a one-node cluster, so messages have only "
-                  "one copy. To grow this cluster, run \"drmqctl node add ID HOST:PORT\" for each "
-                  "new node. To become part of another cluster, start this node with an empty "
-                  "data directory. To stay alone, remove the option",
-                  c->peers ? "--peers (cluster.peers)" : "--join (cluster.join)",
-                  c->data_dir);
+/* Such a node would acknowledge messages with one copy. */
+static int check_peers(const struct shell *s) {
+        const struct config *c = s->config;
+        struct broker_summary summary;
+
+        broker_summary(s->broker, &summary);
+        if (!summary.ignores_peers)
+                return EX_OK;
+        log_event(
+                LOG_ERR,
+                DRMQ_MESSAGE_START_FAILED,
+                FIELDS(FIELD_FILE(c->data_dir)),
+                "Remove %s, or use an empty data directory: %s already belongs to a one-node cluster. "
+                "To grow this cluster, start the node without the option, and run \"drmqctl node add "
+                "ID HOST:PORT\" for each new node",
+                c->peers ? "--peers (cluster.peers)" : "--join (cluster.join)",
+                c->data_dir);
+        return EX_CONFIG;
 }
 
 /* Clients */
@@ -225,6 +233,12 @@ static void on_broker_ready(void *userdata) {
         struct shell *s = userdata;
         struct broker_summary summary;
 
+        /* After a crash, the members are not known before the end of the log has been applied. */
+        if (check_peers(s) != EX_OK) {
+                io_loop_exit(s->loop, EX_CONFIG);
+                return;
+        }
+
         s->is_ready = true;
         broker_summary(s->broker, &summary);
         log_event(LOG_INFO,
@@ -243,8 +257,6 @@ static void on_broker_ready(void *userdata) {
                           FIELDS(FIELD_FILE(s->config->data_dir)),
                           "The end of the log is corrupt: intact data stays readable, "
                           "but writes are rejected");
-        if (summary.ignores_peers)
-                warn_peers_ignored(s->config);
         notify_ready();
         status_line_start(&s->status, io_loop_io(s->loop), s->broker);
         shell_let_early_in(s);
@@ -847,6 +859,8 @@ static int shell_start(struct shell *s) {
                 return r;
         /* Who is a member is said by the cluster, not by the options. */
         r = check_reach(s, is_to_be_member(s->config) || broker_has_others(s->broker));
+        if (r == EX_OK)
+                r = check_peers(s);
         if (r == EX_OK)
                 r = rotation_start(&s->rotation, s->broker);
         if (r == EX_OK)

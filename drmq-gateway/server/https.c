@@ -134,28 +134,19 @@ static int load(struct https *h) {
         return 0;
 }
 
-/* Sets *@ret to the given path, or to the credential if it exists. Returns false without memory. */
-static bool find_file(const char *given, const char *credential, char **ret) {
-        const char *directory = getenv("CREDENTIALS_DIRECTORY");
-
-        if (!given && !directory)
-                return true;
-        *ret = given ? mem_strdup(given) : mem_asprintf("%s/%s", directory, credential);
-        if (!*ret)
-                return false;
-        if (!given && !optional_file_exists(*ret))
-                *ret = mem_free(*ret);
-        return true;
-}
-
 int https_open(struct gateway *g) {
+        const char *directory = getenv("CREDENTIALS_DIRECTORY");
         struct https *h = new0(struct https, 1);
         int r = 0;
 
-        if (!h ||
-            !find_file(g->config.https_certificate, "tls-certificate", &h->certificate_file) ||
-            !find_file(g->config.https_key, "tls-key", &h->key_file))
+        if (!h)
                 r = log_oom();
+        else if (optional_file_find(g->config.https_certificate,
+                                    directory,
+                                    "tls-certificate",
+                                    &h->certificate_file) < 0 ||
+                 optional_file_find(g->config.https_key, directory, "tls-key", &h->key_file) < 0)
+                r = -EINVAL;
         else if (h->certificate_file)
                 r = load(h) < 0 ? -EINVAL : 0;
         else if (h->key_file)

@@ -44,8 +44,6 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
                 "Run \"drmqctl clean status\" for the cause." },
         [PROBLEM_CONFIGS_DISAGREE] = { "configs-disagree", SEVERITY_DEGRADED, SHARED,
                 "\"drmqctl status\" names the topics and options. Give all of them again with \"drmqctl topics alter\". Until then, a disputed retention or cleanup deletes nothing." },
-        [PROBLEM_PEERS_IGNORED] = { "peers-ignored", SEVERITY_DEGRADED, SHARED,
-                "Add nodes with \"drmqctl node add\" or \"drmqctl cluster join\", use an empty data directory, or remove the option." },
         [PROBLEM_NODE_DOWN] = { "node-down", SEVERITY_DEGRADED, SHARED | REPLICATION,
                 "Start the node, or repair its network. If it is lost, run \"drmqctl cluster join --replace\" or \"drmqctl node remove\"." },
         [PROBLEM_LINK_DOWN] = { "link-down", SEVERITY_DEGRADED, REPLICATION,

@@ -493,8 +493,6 @@ overwrite() {
 @test "a cluster that is incomplete" {
         cluster_start 1
         cluster_add_node 2
-        restart 1 --peers "$(cluster_peers_of 1)"
-        everywhere peers-ignored 'ignores --peers'
         drmqctl node add 2 "$(cluster_address 2)"
         everywhere node-expected 'node 2 has not joined yet'
         jq -e '.replication_ok == false' status.json
@@ -665,7 +663,7 @@ overwrite() {
         printf '[topics]\npartitions=many\n' >node.conf
         in_tools config-changed 'a restart would fail'
         printf '[cluster]\njoin=127.0.0.1:1\n' >node.conf
-        in_tools peers-ignored 'a cluster of its own'
+        in_tools config-changed 'a cluster of its own'
 }
 
 @test "a rotation that is not finished" {

@@ -163,9 +163,8 @@ is_healthy() {
 }
 
 @test "the fatal message of a node reaches a journal that was not reading" {
-        # Each unknown key is a warning at every reload, which fills the socket.
-        configure node1 '[topics]' "$(seq -f 'unknown%g=1' 90)"
-        override drmqd@node1.service ExecStart= 'ExecStart=env --ignore-signal=XFSZ /usr/bin/drmqd --node=%i'
+        # Each unknown variable is a warning at every reload, which fills the socket.
+        override drmqd@node1.service "Environment=$(seq -s ' ' -f 'DRMQ_TOPICS_UNKNOWN%g=1' 90)" ExecStart= 'ExecStart=env --ignore-signal=XFSZ /usr/bin/drmqd --node=%i'
         systemctl start drmqd@node1
         pid=$(property drmqd@node1 MainPID)
         journalctl --sync

@@ -52,6 +52,22 @@ teardown() {
         done
 }
 
+@test "a time that the release stored without a unit keeps its meaning, also in an export" {
+        old start_node "$node"
+        old drmqctl config set log.max_age 86400
+        old drmqctl config set topics.partitions 2
+        stop_drmqd "$node"
+        start_node "$node"
+        [ "$(drmqctl config show log.max_age | cut -f 2)" = 1d ]
+        drmqctl export >cluster.conf
+        grep -x 'log.max_age = 86400s' cluster.conf
+        grep -x 'topics.partitions = 2' cluster.conf
+        drmqctl apply --dry-run cluster.conf
+        drmqctl config unset log.max_age
+        drmqctl apply cluster.conf
+        [ "$(drmqctl config show log.max_age | cut -f 2)" = 1d ]
+}
+
 @test "the released tools read and back up a current directory, and restore its backups" {
         start_node "$node" "${pinned[@]}"
         fill_messages

@@ -314,6 +314,7 @@ struct broker_setting {
         char *where;   /* "FILE:LINE", a variable, an option; else empty */
         char *pending; /* what a restart would make of it; empty: the same */
         bool can_reload;
+        bool is_time;
         uint64_t number; /* the value, if it is numeric; a time is in milliseconds */
         struct setting_alias {
                 const char *name;

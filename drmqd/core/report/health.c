@@ -56,6 +56,10 @@ bool broker_ignores_peers(const struct broker *b) {
         if (!b->has_peers || !self || self->incarnation != b->shard_config.incarnation ||
             !shard_is_alone(broker_metadata(b)))
                 return false;
+        /* An entry that is not applied yet may add a node. */
+        if (b->stage == BROKER_STARTING &&
+            broker_metadata_state(b)->index < shard_log_last_index(broker_metadata(b)->log))
+                return false;
 
         MAP_FOREACH(&c->nodes, i) {
                 const struct cluster_node *n = CONTAINER_OF(i, struct cluster_node, by_id);
@@ -217,12 +221,6 @@ static void check_placement(const struct broker *b, struct problem_list *l) {
         struct shortfall_search search = { .metadata = broker_metadata_state(b) };
         char text[SHORTFALL_TEXT_MAX];
 
-        if (broker_ignores_peers(b))
-                problem_add(l,
-                            PROBLEM_PEERS_IGNORED,
-                            0,
-                            PROBLEM_NO_SHARD,
-                            "this one-node cluster ignores --peers and --join");
         for (struct shortfall s; shortfall_next(&search, &s);)
                 problem_add(
                         l, PROBLEM_PLACEMENT_UNMET, 0, s.shard, "%s", shortfall_format(&s, text));

@@ -153,7 +153,6 @@ void handle_nodes(struct request *r) {
         answer.cluster_id.len = sizeof(id->cluster_id);
         answer.feature_level = (uint32_t) c->feature_level;
         answer.tls_ca = (char *) conn_tls_ca(r->conn);
-        answer.ignores_peers = broker_ignores_peers(b);
         answer.node = view->pointers;
         answer.n_node = view->n;
         request_answer(r, &answer, NULL, 0, NULL, 0);

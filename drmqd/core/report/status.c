@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What a node says of itself, its shards, its partitions and its configuration. */
+#include <stdio.h>
+
 #include "auth/token.h"
 #include "base/alloc.h"
+#include "base/text/parse.h"
 #include "base/text/format.h"
 #include "base/text/job-result.h"
 #include "drmqd/core/backup/snapshot.h"
@@ -261,6 +264,14 @@ static void send_join_secrets(struct request *r) {
         mem_free(s.issuer);
 }
 
+static bool is_time_without_unit(const struct broker *b, const struct cluster_setting *s) {
+        for (size_t i = 0; i < b->n_settings; i++)
+                if (streq(b->settings[i].name, s->key))
+                        return b->settings[i].is_time && duration_lacks_unit(s->value) &&
+                               s->value[strspn(s->value, "0.")];
+        return false;
+}
+
 /* A node's own keys do not show a cluster-wide setting that the node overrides. */
 static void send_cluster_settings(struct request *r) {
         const struct map *all = &broker_metadata_state(r->broker)->cluster.settings;
@@ -269,8 +280,11 @@ static void send_cluster_settings(struct request *r) {
                 new (Drmq__Proto__ConfigKey, all->n_nodes + 1);
         _cleanup_(mem_freep) Drmq__Proto__ConfigKey **pointers =
                 new (Drmq__Proto__ConfigKey *, all->n_nodes + 1);
+        _cleanup_(mem_freep) struct {
+                char text[SETTING_VALUE_MAX + sizeof("s")];
+        } *times = mem_alloc0((all->n_nodes + 1) * sizeof(*times));
 
-        if (!keys || !pointers) {
+        if (!keys || !pointers || !times) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
@@ -283,6 +297,11 @@ static void send_cluster_settings(struct request *r) {
                 drmq__proto__config_key__init(k);
                 k->name = s->key;
                 k->value = s->value;
+                /* With its unit, an exported value can be applied again. */
+                if (is_time_without_unit(r->broker, s)) {
+                        k->value = times[answer.n_key].text;
+                        (void) snprintf(k->value, sizeof(times->text), "%ss", s->value);
+                }
                 k->source = (char *) "cluster";
                 pointers[answer.n_key++] = k;
         }

@@ -104,22 +104,26 @@ is_healthy_somewhere() {
         tail -n 4 "$screen" | tr -s ' \n' ' ' | grep -qE 'State: degraded: node 2 has .*, and [0-9]+ more \(see --json\)'
 }
 
-@test "--peers or --join on the directory of a one-node cluster is reported, and the suggested fix works" {
+@test "--peers or --join on the directory of a one-node cluster stops the start, and the suggested fix works" {
         cluster_start 1
         drmq-send numbers 1
         cluster_add_node 2
 
-        for option in "--join=$(cluster_address 2)" "--peers=$(cluster_peers_of 1)"; do
-                cluster_kill 1 TERM
-                cluster_node_start 1 "$option"
-                cluster_until 10 grep -qE -- "${option%%=*} .* is ignored: .* one-node cluster.*drmqctl node add" "$cluster/1/log"
-                [ "$(cluster_status 1)" = 1 ]
-                grep -q 'degraded: this one-node cluster ignores --peers' "$cluster/1/status"
-                show_screen 1 | grep 'Next: Add nodes with .drmqctl node add'
-                [ "$(health 1)" = "ok, but this one-node cluster ignores --peers and --join 200" ]
+        # After a crash, the node must apply the end of its log before it knows the members.
+        for signal in KILL TERM; do
+                cluster_kill 1 "$signal"
+                for option in "--join=$(cluster_address 2)" "--peers=$(cluster_peers_of 1)"; do
+                        XDG_RUNTIME_DIR=$cluster/1 run_timeout drmqd --data-dir "$(cluster_data 1)" --port "$(cat "$cluster/1/port")" "$option"
+                        expect 78
+                        says "Remove ${option%%=*} .*, or use an empty data directory: .* one-node cluster.*drmqctl node add"
+                done
+                cluster_node_start 1
+                cluster_until 20 drmqctl status
         done
 
         drmqctl node add 2 "$(cluster_address 2)"
+        cluster_kill 1 KILL
+        cluster_node_start 1 --peers "$(cluster_peers_of 1)"
         cluster_node_start 2 --peers "$(cluster_peers_of 2)"
         cluster_wait_healthy
         cluster_check_numbers numbers 1
@@ -129,10 +133,8 @@ is_healthy_somewhere() {
         touch "$cluster/2/removed"
         cluster_wait_healthy
         cluster_kill 1 TERM
-        : >"$cluster/1/log"
         cluster_node_start 1
         cluster_wait_healthy
-        run ! grep 'is ignored' "$cluster/1/log"
 }
 
 status_line_matches() { # REGEX

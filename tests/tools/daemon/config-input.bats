@@ -38,14 +38,24 @@ says_only() {
         shows log.sync never
 }
 
-@test "a comment or quotes stay part of a path, with a warning" {
+@test "a path with a comment, quotes or a byte that is not UTF-8 is an error, unless it exists" {
         check --config "$cases/trailing-comment.conf"
-        expect 0
-        says 'trailing-comment.conf:2: node.data_dir is "./queue # big disk", because a comment after a path is part of the path'
-        printf '[node]\ndata_dir="./queue"\n' >c.conf
-        check --config c.conf
-        expect 0
-        says 'c.conf:2: node.data_dir is ""./queue"", because quotes'
+        expect 78
+        says 'trailing-comment.conf:2: node.data_dir contains a comment, and no path of that name exists'
+        for key in node.data_dir backup.status_dir; do
+                for pair in 'quotes|"./queue"' "quotes|'queue'" 'a comment|queue ; on /mnt' $'the byte 0xA0|queue\xa0'; do
+                        echo "$key = ${pair#*|}" >c.conf
+                        check --config c.conf
+                        expect 78
+                        says "c.conf:1: $key contains ${pair%|*}.*, and no path"
+                        mkdir -p "${pair#*|}"
+                        check --config c.conf
+                        expect 0
+                        rmdir -p "${pair#*|}"
+                done
+        done
+        DRMQ_NODE_DATA_DIR='"queue"' check
+        expect 78
         printf '[node]\ndata_dir=./queue#1\n' >c.conf
         check --config c.conf
         says_only "Read configuration c.conf"
@@ -57,7 +67,7 @@ says_only() {
                         echo "node.data_dir = $name" >c.conf
                         check --config c.conf
                         expect 78
-                        says "c.conf:1: node.data_dir contains the invisible character U[+]${pair%% *}, and no directory"
+                        says "c.conf:1: node.data_dir contains the invisible character U[+]${pair%% *}, and no path"
                         check --config c.conf --data-dir overridden
                         says_only "Read configuration c.conf"
                         mkdir "$name"
@@ -80,8 +90,9 @@ says_only() {
 @test "an invisible character in another value or another file is reported" {
         printf '%s\xc2\xa0\n' node.address_file=nodes node.listen=unix:s backup.status_dir=b oidc.scope=openid >c.conf
         check --config c.conf
-        expect 0
-        for line in 1 2 3 4; do says "c.conf:$line: .* U[+]00A0, which is part of the value"; done
+        expect 78
+        for line in 1 3; do says "c.conf:$line: .* U[+]00A0, and no path of that name exists"; done
+        for line in 2 4; do says "c.conf:$line: .* U[+]00A0, which is part of the value"; done
         check --set $'log.max_age=7d\xe2\x80\x8e'
         expect 64
         says 'contains an invisible character'
@@ -97,12 +108,13 @@ says_only() {
 
 @test "comments and quotes are dropped from other values" {
         printf '%s\n' '[ log ] # retention' 'max_age = 7d # a week' 'max_bytes = "10 GB" ; quoted' "reserve='10mb'" \
-                'sync=never' 'sync= # default' >c.conf
+                'sync=never' 'sync= # default' 'oidc.scope = "openid email" # for the dashboard' >c.conf
         start_drmqd_as n --config c.conf
         shows log.max_age 7d
         shows log.max_bytes 10G
         shows log.reserve 10M
         shows log.sync group
+        shows oidc.scope 'openid email'
         # It might be meant as a separator, so it must not hide node 3.
         printf '[cluster]\npeers=2:localhost:9093 ; 3:localhost:9094\n' >c.conf
         check --config c.conf
@@ -116,18 +128,26 @@ says_only() {
         says "c.conf:1: the line contains a NUL byte, expected text in UTF-8"
 }
 
-@test "bare numbers are seconds, with a warning" {
-        DRMQ_LIMITS_IDLE=30 check --config "$cases/bare-numbers.conf" --set limits.poll_time=60
-        expect 0
-        says 'bare-numbers.conf:2: log.max_age=604800000 means 7000d, because bare numbers are seconds'
-        says 'bare-numbers.conf:3: log.sync=100 means .*, because bare numbers are seconds'
-        says 'DRMQ_LIMITS_IDLE: limits.idle=30 means 30s'
-        says '--set: limits.poll_time=60 means 1min'
-        start_drmqd_as n --config "$cases/bare-numbers.conf"
-        shows log.max_age 7000d
-        shows log.sync '1min 40s'
-        drmqctl config set limits.idle 45
-        wait_until grep -q 'limits.idle=45 means 45s' "$(drmqd_dir n)/log"
+@test "a time needs a unit, except 0" {
+        DRMQ_LIMITS_IDLE=30 check --config "$cases/bare-numbers.conf"
+        expect 78
+        says 'bare-numbers.conf:2: log.max_age=604800000 needs a unit'
+        says 'bare-numbers.conf:3: log.sync=100 needs a unit, as in 100ms, 100s or 100d'
+        says 'DRMQ_LIMITS_IDLE: limits.idle=30 needs a unit'
+        check --set limits.poll_time=0.5
+        expect 64
+        says 'limits.poll_time=0.5 needs a unit'
+
+        start_drmqd_as n --set groups.initial_rebalance_delay=0
+        run_timeout drmqctl config set log.max_age 3
+        expect 1
+        says 'log.max_age=3 needs a unit'
+        printf '[cluster]\nlimits.idle = 45\n' >c.conf
+        run_timeout drmqctl apply c.conf
+        expect 2
+        says 'limits.idle=45 needs a unit'
+        shows log.max_age off
+        shows limits.idle 30s
 }
 
 @test "peers may include the node, if it knows its ID" {

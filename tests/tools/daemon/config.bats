@@ -60,10 +60,10 @@ log_has() {
         silent
 }
 
-@test "an unknown key is named with file, line and what was meant, and does not keep a node from starting" {
+@test "an unknown key is named with file, line and what was meant, and keeps a node from starting" {
         printf '# mine\n[log]\nsegment_szie=128M\n[lmits]\nidle=1s\n' >"$etc/node1.conf"
         check
-        expect 0
+        expect 78
         says "$etc/node1.conf:3: Unknown key \"segment_szie\" in \[log\].*did you mean \"segment_size\" in \[log\]\?"
         says "$etc/node1.conf:4: Unknown section \[lmits\].*did you mean \[limits\]\?"
 }
@@ -71,7 +71,7 @@ log_has() {
 @test "names of other brokers are understood" {
         printf '[log]\nsegment.bytes=1\nflush.ms=1\nlog.retention.bytes=1\n[topics]\nnum_partitions=2\npreset=fast\n' >"$etc/node1.conf"
         check
-        expect 0
+        expect 78
         says ':2: Unknown key "segment.bytes".*the DRMQ equivalent is "segment_size" in \[log\]'
         says ':3: Unknown key "flush.ms".*the DRMQ equivalent is "sync" in \[log\]'
         says ':4: Unknown key "log.retention.bytes".*the DRMQ equivalent is "max_bytes" in \[log\]'

@@ -171,7 +171,7 @@ END
         [[ $output == *'HTTP/1.1 503'* && $(grep -c /net/tcp <<<"$output") == 1 ]]
 }
 
-@test "a directory that cannot be read is reported, and a missing one is not" {
+@test "a directory that cannot be read prevents the start, and a missing one does not" {
         unshare -r true || skip 'It needs user namespaces'
         cd "$BATS_TEST_TMPDIR"
         # Without a mapping for its user, even root has no capabilities on files.
@@ -186,14 +186,17 @@ END
         }
         node=(drmqd --config /dev/null --data-dir data --port 0 --listen "unix:$PWD/socket")
         start "${node[@]}"
-        run ! grep 'Cannot read' log
         mkdir -m 0 apply secrets
-        start "${node[@]}"
-        grep "Cannot read the directory $PWD/apply: Permission denied" log
-        for file in admin-password metrics-token cluster-secret tls-certificate; do
-                grep "Cannot read the directory $PWD/secrets: Permission denied.* $file " log
-        done
-        start drmq-gateway -b "unix:$PWD/socket" --listen 127.0.0.1:0
-        grep "Cannot read the directory $PWD/secrets: Permission denied.* tls-certificate " log
-        rmdir apply secrets
+        refuses() { # STATUS DIRECTORY COMMAND...
+                CREDENTIALS_DIRECTORY=$PWD/secrets run_timeout unshare -U "$entry" "${@:3}"
+                expect "$1"
+                says "the directory $PWD/$2: Permission denied. Give user"
+        }
+        refuses 78 apply "${node[@]}"
+        refuses 78 apply dev
+        rmdir apply
+        refuses 78 secrets "${node[@]}"
+        refuses 78 secrets "${node[@]}" --check-config
+        refuses 2 secrets drmq-gateway -b "unix:$PWD/socket" --listen 127.0.0.1:0
+        rmdir secrets
 }

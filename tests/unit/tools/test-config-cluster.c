@@ -77,6 +77,7 @@ TEST(what_can_be_set_is_what_changes_while_it_runs_and_is_no_nodes_own) {
         expect_refused("log.max_age",
                        "7 moons",
                        "\"7 moons\" is malformed for log.max_age: it takes a time from 1s to");
+        expect_refused("log.max_age", "3", "log.max_age=3 needs a unit");
         expect_refused("topics.partitions", "0", "\"0\" is out of range for topics.partitions");
         expect_refused(
                 "log.segment_size", "4M", "of each node (drmq.conf(5)), then restart the nodes");
@@ -94,7 +95,7 @@ TEST(a_node_follows_but_for_what_it_is_told_itself) {
         begin(&f, "[log]\nmax_age=8d\nreserve=\n");
         set(&f, "log.max_age", "7d");
         set(&f, "log.reserve", "1G");
-        set(&f, "limits.idle", "10s");
+        set(&f, "limits.idle", "10"); /* a stored number without a unit means seconds */
         ASSERT_EQ(follow(&f), 2);
         expect(&f.config, "log.max_age", "8d", "file");
         expect(&f.config, "log.reserve", "1G", "cluster"); /* the file says nothing after all */

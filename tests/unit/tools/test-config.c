@@ -254,15 +254,15 @@ TEST(mistakes_are_told_with_file_and_line_and_the_rest_is_read) {
                   "segment_size = 1M\n"
                   "[limits]\n"
                   "idle = 1s\n");
-        expect_note(&r.notes, LOG_WARNING, "file:1: ", "\"key\" outside of a section");
-        expect_note(&r.notes, LOG_WARNING, "file:3: ", "did you mean \"segment_size\" in [log]?");
+        expect_note(&r.notes, LOG_ERR, "file:1: ", "\"key\" outside of a section");
+        expect_note(&r.notes, LOG_ERR, "file:3: ", "did you mean \"segment_size\" in [log]?");
         expect_note(&r.notes, LOG_ERR, "file:4: ", "\"3X\" is malformed for log.segment_size");
         expect_note(&r.notes, LOG_ERR, "file:4: ", "a size from 1M to 1G (default 64M)");
         expect_note(&r.notes, LOG_ERR, "file:7: ", "\"10001\" is out of range");
         expect_note(&r.notes, LOG_ERR, "file:8: ", "expected [section] or key=value");
-        expect_note(&r.notes, LOG_WARNING, "file:9: ", "did you mean [log]?");
+        expect_note(&r.notes, LOG_ERR, "file:9: ", "did you mean [log]?");
         ASSERT_EQ(r.notes.n, 6);
-        ASSERT_EQ(r.notes.n_errors, 3);
+        ASSERT_EQ(r.notes.n_errors, 6);
         expect_value(&r.config, "log.checkpoint_size", "2M");
         expect_where(&r.config, "log.checkpoint_size", "file:5");
         expect_value(&r.config, "limits.idle", "1s");
@@ -294,7 +294,7 @@ TEST(unknown_keys_past_the_last_note_are_read_over) {
         strcat(text, "segment_size = 2M\n");
         read_text(&r, text);
         ASSERT_EQ(r.notes.n, CONFIG_NOTES_MAX + 1);
-        ASSERT_EQ(r.notes.n_errors, 0);
+        ASSERT_GT(r.notes.n_errors, CONFIG_NOTES_MAX);
         expect_value(&r.config, "log.segment_size", "2M");
 }
 
@@ -698,6 +698,22 @@ TEST(settings_are_what_is_told) {
 
 /* No memory */
 
+TEST(no_memory_for_the_errors_of_a_file) {
+        static const char text[] = "[log]\nsegment_szie=1\nmax_age=3\n[x]\n";
+
+        FAULT_SWEEP {
+                _cleanup_(reading_done) struct reading r = {};
+                int k;
+
+                config_init(&r.config);
+                k = config_read(&r.config, "file", text, strlen(text), &r.notes);
+                if (k == -ENOMEM)
+                        continue;
+                ASSERT_OK(k);
+                ASSERT_EQ(r.notes.n_errors, 3);
+        }
+}
+
 TEST(no_memory_for_a_configuration) {
         char *environment[] = { (char *) "DRMQ_TOPICS_PARTITIONS=2",
                                 (char *) "DRMQ_LOG_X=1",
@@ -708,9 +724,8 @@ TEST(no_memory_for_a_configuration) {
                                     .arguments = &argument,
                                     .n_arguments = 1 };
 
-        write_file(
-                path_of("etc/node1.conf"),
-                "[log]\nsegment_szie=1\ncheckpoint_size=2M\n[x]\n[node]\nlisten=a:1, b:2\nadvertise=d:1\n");
+        write_file(path_of("etc/node1.conf"),
+                   "[log]\ncheckpoint_size=2M\n[node]\nlisten=a:1, b:2\nadvertise=d:1\n");
         write_file(path_of("etc/node1.conf.d/a.conf"), "[topics]\nauto_create=no\n");
 
         FAULT_SWEEP {
