@@ -1,11 +1,12 @@
 #!/usr/bin/env bats
 # SPDX-License-Identifier: Apache-2.0
 #
-# The package's checks before an upgrade, with the release's nodes and tools, and a mock of systemctl.
+# The package's checks before an upgrade, with the release's nodes and tools, and mocks of systemctl and journalctl.
 # shellcheck disable=SC2154 # set by the helpers
 
 load ../lib/drmq
 load ../lib/cluster
+load ../lib/tls
 
 setup() {
         cluster_setup
@@ -13,20 +14,47 @@ setup() {
         mkdir -p bin etc/drmq run/drmq run/systemd/system
         PATH=$PWD/bin:$DRMQ_RELEASE/build/bin:$PATH
         export DRMQ_CONFIG_PATH=$PWD/etc/drmq
-        printf '#!/bin/sh\ncat "%s/units"\n' "$PWD" >bin/systemctl
-        chmod +x bin/systemctl
+        cat >bin/systemctl <<END
+#!/bin/sh
+if [ "\$1" = list-units ]; then cat "$PWD/units"; else cat "$PWD/pid" 2>/dev/null || echo 0; fi
+END
+        printf '#!/bin/sh\ncat "%s/journal"\n' "$PWD" >bin/journalctl
+        chmod +x bin/*
         sed -E "s#/(etc|run)/#$PWD&#g" "$BATS_TEST_DIRNAME/../../debian/drmq.preinst" >preinst
         echo 'drmqd@a.service loaded active running' >units
 }
 
 teardown() {
+        [ -z "${other:-}" ] || kill "$other"
         cluster_teardown
 }
 
 # Node 1 is this machine's instance "a".
-start_pinned() { # NUMBER OF NODES
-        cluster_start "$1" --set cluster.feature_level=13
+start_nodes() { # NUMBER OF NODES, OPTION...
+        cluster_start "$@"
         ln -s "$(sed -n 's/.*Listening on unix://p' "$cluster/1/log")" run/drmq/a.sock
+        ln -s "$cluster/1/pid" pid
+}
+
+start_pinned() { # NUMBER OF NODES
+        start_nodes "$1" --set cluster.feature_level=13
+}
+
+restart() { # OPTION...
+        cluster_kill 1 TERM
+        cluster_node_start 1 "$@"
+        cluster_until 20 drmqctl -b unix:run/drmq/a.sock config show node.name
+}
+
+# Makes the command the only unit.
+start_unit() { # UNIT COMMAND...
+        [ -z "${other:-}" ] || kill "$other"
+        : >journal
+        "${@:2}" 2>journal </dev/null 3>&- &
+        other=$!
+        rm pid
+        echo "$other" >pid
+        echo "$1 loaded active running" >units
 }
 
 preinst() { # INSTALLED-VERSION
@@ -96,4 +124,77 @@ is_silent() {
 
         : >units
         prints_nothing preinst 0.9.0
+}
+
+@test "settings with which the new version does not start stop the upgrade" {
+        mkdir 'status # kept'
+        printf '[backup]\nstatus_dir = status # kept\n[log]\nmax_age = 7d # a week\ngroups.initial_rebalance_delay = 0\n' >etc/drmq/drmq.conf
+        start_nodes 1
+        is_silent
+
+        printf '[auth]\nanonymus = none\n[lgo]\n[log]\nmax_age = 3000\n[backup]\nstatus_dir = "status"\n' >etc/drmq/drmq.conf
+        run -1 preinst 0.10.0
+        [[ $output == *'Correct these'*anonymus*'[lgo]'*log.max_age=3000*'backup.status_dir="status", which does not exist'* ]]
+        prints_nothing preinst 0.11.0
+
+        rm etc/drmq/drmq.conf
+        DRMQ_LIMITS_IDLE=30 restart --set limits.poll_time=60 --peers 2:127.0.0.1:1
+        run -1 preinst 0.10.0
+        [[ $output == *limits.idle=30*limits.poll_time=60*'one-node cluster'*'Remove that setting'* ]]
+
+        restart --set limits.poll_time=60s
+        drmqctl config set limits.idle 45
+        is_silent
+        echo 'Cannot read the directory /x: Permission denied. Continuing without any file tls-key in it.' >journal
+        run -1 preinst 0.10.0
+        [[ $output == *'drmqd@a.service cannot read its directory of credentials'* ]]
+}
+
+@test "a node or a gateway on the network stops the upgrade until auth.anonymous is set" {
+        step='drmqctl config set auth.anonymous admin'
+        start_nodes 1
+        is_silent
+        tls_setup
+        restart "${tls_options[@]}" --set "tls.client_ca_file=$tls/ca.pem" --set tls.require_client_certificate=yes
+        run -1 preinst 0.10.0
+        [[ $output == *"$step"* ]]
+        restart --listen 0.0.0.0:0
+        run -1 preinst 0.10.0
+        [[ $output == *drmqd@a.service*"$step"* ]]
+        $step
+        restart --listen 0.0.0.0:0
+        is_silent
+
+        drmqctl config unset auth.anonymous
+        start_unit drmq-gateway@80.service drmq-gateway --listen 127.0.0.1:0
+        cluster_until 20 grep 'Listening on' journal
+        is_silent
+        DRMQ_BROKERS='' start_unit drmq-gateway@80.service drmq-gateway -b "$(cluster_address 1)" --listen 0.0.0.0:0
+        cluster_until 20 grep 'Listening on' journal
+        run -1 preinst 0.10.0
+        [[ $output == *drmq-gateway@80.service*"$step"* ]]
+        $step
+        is_silent
+}
+
+@test "a mirror without groups stops the upgrade, and the release accepts the step" {
+        start_nodes 1
+        cluster_add_node 2
+        cluster_node_start 2
+        source=$(cluster_address 2)
+        drmq-send -b "$source" orders 1
+        printf 'from = drmq://%s\ntopics = orders\n# groups = *\n' "$source" >m.conf
+        start_unit drmq-mirror@m.service drmq-mirror "--config=$PWD/m.conf"
+        cluster_until 20 drmqctl topics describe orders
+        run -1 preinst 0.10.0
+        [[ $output == *'Mirror m does not say'*'"groups = none"'*m.conf* ]]
+
+        echo 'groups = none' >>m.conf
+        is_silent
+        kill "$other"
+        wait "$other"
+        other=
+        start_unit drmq-mirror@m.service drmq-mirror "--config=$PWD/m.conf"
+        drmq-send -b "$source" orders 2
+        [ "$(timeout 60 drmq-recv orders --from beginning -n 2 | xargs)" = '1 2' ]
 }
