@@ -39,8 +39,11 @@ int optional_file_find(const char *configured,
         if (!configured && !directory)
                 return 0;
         path = configured ? mem_strdup(configured) : mem_asprintf("%s/%s", directory, name);
-        if (!path)
-                return log_oom();
+        if (!path) {
+                log_event(
+                        LOG_ERR, DRMQ_MESSAGE_CONFIG_PROBLEM, /* fields= */ NULL, "Out of memory");
+                return -ENOMEM;
+        }
         r = configured ? 1 : exists(path);
         if (r > 0)
                 *ret = TAKE_PTR(path);
