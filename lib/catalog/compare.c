@@ -107,8 +107,10 @@ link_of(struct cold *links, const struct state *s, const struct cold_object *the
         o = cold_object_copy(listed ?: theirs);
         if (!o)
                 return NULL;
-        for (uint32_t i = 0; !listed && i < o->info.n_extents; i++)
+        for (uint32_t i = 0; !listed && i < o->info.n_extents; i++) {
                 o->extents[i].is_abandoned = true;
+                o->extents[i].is_deleted = false; /* @s may be at a lower feature level */
+        }
         (void) map_insert(&links->objects, &o->name.id, &o->by_id, NULL);
         return o;
 }

@@ -105,6 +105,7 @@ operation_apply_fn cluster_apply_node, cluster_apply_node_remove, cluster_apply_
 operation_apply_fn split_apply_plan, split_apply_step, split_apply_tie, moved_apply_divide,
         moved_apply_decline, moved_apply_release, split_apply_assign, moved_apply_yield;
 operation_apply_fn replacements_apply;
+operation_apply_fn cold_apply_delete;
 operation_apply_fn run_history_apply_shares;
 operation_apply_fn run_history_apply_limits, run_history_apply_reports, job_id_texts_apply;
 operation_apply_fn policy_apply_keep_expiry;

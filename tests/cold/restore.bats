@@ -211,6 +211,7 @@ add_scratch() {
         flush
 }
 erase_scratch() {
+        drmqctl topics purge scratch --yes
         drmqctl topics delete scratch --yes
         wait_until eval 'flush && ! bucket_has_text scratch-0'
 }
@@ -218,6 +219,33 @@ copy_original() { # NAME
         stop_drmqd "$(name_of original)"
         mkdir -p "$(drmqd_dir "$(name_of "$1")")"
         cp -a "$(data_of original)" "$(data_of "$1")"
+}
+
+@test "a backup restores a deleted topic, until cold.delete_after has passed" {
+        add_scratch
+        drmq-snapshot create --to backup.tar.zst --bucket "$url"
+        drmqctl topics delete scratch --yes
+        flush
+        # Neither a restart nor the deletion of another topic in the same object ends the delay.
+        stop_drmqd "$(name_of original)"
+        start_node original
+        drmqctl topics delete events --yes
+        flush
+        TMPDIR=$PWD drmq-snapshot restore-topic events backup.tar.zst --bucket "$url"
+        holds events 1 8000
+        bucket_has_text scratch-0
+
+        stop_drmqd "$(name_of original)"
+        start_node original --set cold.delete_after=1s
+        wait_until eval 'flush && ! bucket_has_text scratch-0'
+}
+
+@test "below feature level 15, the deletion of a topic erases its objects at once" {
+        use_prefix pinned
+        start_node pinned --set cluster.feature_level=14
+        add_scratch
+        drmqctl topics delete scratch --yes
+        wait_until eval 'flush && ! bucket_has_text scratch-0'
 }
 
 @test "a backup finds its messages after their object was rewritten" {
@@ -515,14 +543,14 @@ is_partial() {
         source=drmq://$DRMQ_BROKERS
         use_prefix mirror
         start_node standby
-        drmq-mirror --from "$source" --topics events -e
+        drmq-mirror --from "$source" --topics events --groups '!*' -e
         drmqctl topics alter events --local-retention 1d
         flush
         run ! on_disk events-0 "$(data_of standby)"
         holds events 101 8000
 
         (ask original && send_lines events 8001 8100)
-        drmq-mirror --from "$source" --topics events -e
+        drmq-mirror --from "$source" --topics events --groups '!*' -e
         flush
         status_is '.topics[0].local_bytes == 0'
         holds events 101 8100

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Walks the catalog in short slices. It drops the objects without live messages, and chooses those to
- * rewrite: for erasure, for repair, because they are shared, for their dead space, or to merge their extents. */
+ * rewrite: for erasure or a deleted topic, for repair, because they are shared, for their dead space, or to merge their extents. */
 #include "drmqd/core/cold/chores.h"
 
 #include "drmqd/core/cold/sample.h"
@@ -33,11 +33,12 @@ bool object_is_bad(const struct tiering *t, const struct cold_object *o) {
 static bool examine(struct tiering *t, struct cold_object *o) {
         const struct state *s = t->shard->state;
         const bool is_bad = object_is_bad(t, o);
-        bool is_live = false, must_erase = false, has_local = false;
+        bool is_live = false, must_erase = false, has_deleted = false, has_local = false;
         uint64_t live_bytes = 0;
 
         for (const struct cold_extent *e = o->extents; e < o->extents + o->info.n_extents; e++) {
                 must_erase = must_erase || cold_extent_must_erase(s, e);
+                has_deleted |= e->is_deleted;
                 if (!cold_extent_is_live(s, e))
                         continue;
                 is_live = true;
@@ -58,7 +59,7 @@ static bool examine(struct tiering *t, struct cold_object *o) {
             tiering_now(t) < t->notes.failures[CHORE_REWRITE].retry_usec)
                 return false;
         /* The rest of a sparse object often dies soon too. */
-        return must_erase || has_local || o->name.shard != 0 ||
+        return must_erase || has_deleted || has_local || o->name.shard != 0 ||
                (o->sparse_usec > 0 && !o->is_lost &&
                 tiering_now(t) >= usec_add(o->sparse_usec, tiering_config(t).grace_usec));
 }

@@ -1154,6 +1154,9 @@ static void on_partly_dropped(struct waiter *w, int error) {
 static int drop_partitions(struct broker *b, struct shard *s, uint64_t *ids, size_t n_gone) {
         const size_t n = step_runner_filter_drops(s->steps, ids, n_gone);
         const size_t n_now = count_droppable(s->state, ids, n);
+        const bool keeps_objects =
+                s->state->cold.is_used &&
+                broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_COLD_DELETE;
         struct partial_drop *d;
         _cleanup_(proposal_freep) struct proposal *p = NULL;
         struct byte_writer w;
@@ -1171,7 +1174,7 @@ static int drop_partitions(struct broker *b, struct shard *s, uint64_t *ids, siz
         if (!s->state->policies.is_enabled)
                 policy_write_enable(&w);
         for (size_t i = 0; i < n_now; i++) {
-                byte_writer_u8(&w, ADMIN_PARTITION_DROP);
+                byte_writer_u8(&w, keeps_objects ? ADMIN_PARTITION_DELETE : ADMIN_PARTITION_DROP);
                 byte_writer_uleb(&w, ids[i]);
         }
         r = proposal_take_body(p, &w);

@@ -12,6 +12,7 @@
 #define EXTENT_HAS_LOST 1u
 #define EXTENT_IS_ABANDONED 2u
 #define EXTENT_IS_PARTIAL 4u
+#define EXTENT_IS_DELETED 8u
 /* Each of the ten fields of an extent takes at least one byte. */
 #define EXTENT_BYTES_MIN 10u
 
@@ -160,7 +161,8 @@ static void object_encode(const struct cold_object *o, struct byte_writer *w) {
                 byte_writer_u8(w,
                                (e->has_lost ? EXTENT_HAS_LOST : 0) |
                                        (e->is_abandoned ? EXTENT_IS_ABANDONED : 0) |
-                                       (e->is_partial ? EXTENT_IS_PARTIAL : 0));
+                                       (e->is_partial ? EXTENT_IS_PARTIAL : 0) |
+                                       (e->is_deleted ? EXTENT_IS_DELETED : 0));
                 previous = e->partition_id;
         }
 }
@@ -186,10 +188,15 @@ extent_decode(struct byte_reader *b, struct cold_object *o, const struct cold_ex
         e.last_time_ms = read_time(b);
         e.max_timestamp_ms = (int64_t) (read_bounded(b, 0, (uint64_t) INT64_MAX + 1) - 1);
         e.max_expires_ms = read_time(b) ?: INT64_MAX;
-        flags = read_bounded(b, 0, EXTENT_HAS_LOST | EXTENT_IS_ABANDONED | EXTENT_IS_PARTIAL);
+        flags = read_bounded(b,
+                             0,
+                             EXTENT_HAS_LOST | EXTENT_IS_ABANDONED | EXTENT_IS_PARTIAL |
+                                     EXTENT_IS_DELETED);
         e.has_lost = flags & EXTENT_HAS_LOST;
         e.is_abandoned = flags & EXTENT_IS_ABANDONED;
         e.is_partial = flags & EXTENT_IS_PARTIAL;
+        e.is_deleted = flags & EXTENT_IS_DELETED;
+        b->failed |= e.is_deleted && !e.is_abandoned;
         return e;
 }
 

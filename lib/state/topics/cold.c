@@ -4,6 +4,7 @@
 
 #include "base/alloc.h"
 #include "base/bug.h"
+#include "state/operation.h"
 #include "state/state.h"
 
 static int object_compare(const void *key, const struct map_node *n) {
@@ -122,7 +123,7 @@ bool cold_extent_is_live(const struct state *s, const struct cold_extent *e) {
 bool cold_extent_must_erase(const struct state *s, const struct cold_extent *e) {
         const struct partition *p = partition_of(s, e);
 
-        if (e->has_moved)
+        if (e->has_moved || e->is_deleted)
                 return false;
         return !p || e->is_partial || e->first_offset + e->n_first <= p->policy.purge_offset;
 }
@@ -177,10 +178,23 @@ void cold_on_purge(struct state *s, const struct partition *p) {
 }
 
 void cold_on_partition_gone(struct state *s, struct partition *p) {
-        cold_on_purge(s, p);
-        for (size_t i = 0; i < p->cold.n_extents; i++)
-                p->cold.extents[i]->is_abandoned = true;
+        if (!p->cold.is_deleted)
+                cold_on_purge(s, p);
+        for (size_t i = 0; i < p->cold.n_extents; i++) {
+                struct cold_extent *e = p->cold.extents[i];
+
+                e->is_deleted = p->cold.is_deleted && !cold_extent_must_erase(s, e);
+                e->is_abandoned = true;
+        }
         mem_free(p->cold.extents);
+}
+
+int cold_apply_delete(struct state *s, struct operation *op) {
+        struct partition *p = state_partition(s, op->partition_id);
+
+        if (p)
+                p->cold.is_deleted = true;
+        return state_apply_drop(s, op);
 }
 
 /* ---- The catalog ---- */

@@ -22,7 +22,8 @@
  *      is COLD_OP_LINK, for an object that the published catalog lists.
  *  I5  Only garbage is deleted from the bucket. A listed object becomes garbage when it has no live message,
  *      or when its replacement is listed.
- *  I6  A purge or a dropped partition makes all garbage due that may hold its messages.
+ *  I6  A purge or a dropped partition makes all garbage due that may hold its messages. The exception is
+ *      ADMIN_PARTITION_DELETE, whose messages wait like any others unless they were purged, so that backups have them.
  *  I7  After a split, both shards list the objects that hold partitions of the child, under their old keys. Each
  *      replaces them with objects of its own. A partition that moves makes no garbage due.
  *
@@ -39,6 +40,10 @@
 #define COLD_REPLACE_MAX 32u
 /* The size of a buffer for any key. */
 #define COLD_KEY_MAX 96u
+
+/* Like ADMIN_PARTITION_DROP, except for I6. */
+#define ADMIN_PARTITION_DELETE 204
+#define FEATURE_LEVEL_COLD_DELETE 15u
 
 struct partition;
 struct seed;
@@ -83,7 +88,8 @@ struct cold_extent {
         bool has_lost;         /* a row is a lost range */
         bool is_abandoned;     /* its partition has been dropped, or does not use it */
         bool has_moved;        /* it is abandoned because another shard has its partition (I7) */
-        bool is_partial;       /* it also has rows outside its offsets, which are not served */
+        bool is_deleted; /* it is abandoned by ADMIN_PARTITION_DELETE, and has nothing to erase */
+        bool is_partial; /* it also has rows outside its offsets, which are not served */
 };
 
 struct cold_object {
@@ -123,6 +129,7 @@ struct partition_cold {
         struct cold_extent **extents; /* I3; the first ones may be below the first offset */
         size_t n_extents, n_allocated;
         bool is_leaving; /* a split is about to drop the partition */
+        bool is_deleted; /* ADMIN_PARTITION_DELETE is about to */
 };
 
 /* A shard logs a random token before each checkpoint that it uploads, and stores it in the bucket. Two copies of
@@ -136,7 +143,7 @@ struct cold_claim {
 struct cold {
         bool is_used; /* a topic or a partition is tiered, or has been */
         struct map objects, garbage;
-        int64_t erased_ms; /* the last purge or drop of a partition; 0: none */
+        int64_t erased_ms; /* the last purge, or drop that erases (I6); 0: none */
         struct cold_claim claim;
         uint64_t n_flushes; /* requests for a flush that no leader has completed */
 
@@ -180,7 +187,7 @@ cold_find(const struct partition *p, uint64_t offset, enum pack_key what, uint64
 struct pack_extent cold_extent_to_pack(const struct cold_extent *e);
 
 bool cold_extent_is_live(const struct state *s, const struct cold_extent *e);
-/* Whether it holds a batch that was purged, or that belongs to no partition. */
+/* Whether it holds a batch that was purged, or that belongs to no partition and may not wait (I6). */
 bool cold_extent_must_erase(const struct state *s, const struct cold_extent *e);
 
 struct cold_object *cold_object(const struct state *s, uint64_t id);

@@ -276,6 +276,21 @@ serves_store() { # NODE
         prints "$(seq 0 99)"
 }
 
+@test "the objects of deleted topics wait, according to a checkpoint and to the log" {
+        local dir
+
+        dir=$(drmqd_dir deleted)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/cold-deleted/killed.tar.gz"
+        drmqctl log dump "$dir/data" | grep 'let its objects wait'
+        start_drmqd_as deleted --set "cold.url=file://$dir/bucket"
+        drmqctl -b "unix:$dir/socket" cold flush --wait
+        run_timeout drmq-recv -b "unix:$dir/socket" kept -e
+        stop_drmqd deleted
+        prints kept-message
+        for name in first second; do grep -rq "$name-message" "$dir/bucket"; done
+}
+
 @test "the expiry times of a checkpoint are read" {
         local dir
 
