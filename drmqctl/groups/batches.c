@@ -84,7 +84,7 @@ const struct verb batches_verbs[] = {
           .completes = "TOPIC" },
         { "batches approve",
           "TOPIC STEP...",
-          "let a batch or chained jobs go on that are held for lack of rights",
+          "let a batch or chained jobs go on that are held",
           batches_approve,
           .example = "batches approve tasks 0:17",
           .details =

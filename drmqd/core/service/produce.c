@@ -408,7 +408,8 @@ static enum drmq_error check_settings(struct produce *p, unsigned i, struct judg
                               p->n_results > 1))
                 return DRMQ_ERROR_NOT_PERMITTED;
         if (j->needs_mark && error == DRMQ_ERROR_NONE) {
-                const enum drmq_error code = steps_stamp(r, &j->view, &p->stamped);
+                const enum drmq_error code =
+                        steps_stamp(r, /* is_copy= */ false, &j->view, &p->stamped);
 
                 if (code != DRMQ_ERROR_NONE)
                         return code;

@@ -26,6 +26,6 @@ int client_find_batch(drmq_client *c,
                       struct job_query watch,
                       batch_visitor_t visit,
                       void *userdata);
-/* Lets a step of @queue go on that is held for lack of rights.
+/* Lets a step of @queue go on that is held for lack of rights, or in a restored copy.
  * Return: 0; -EINVAL it is not held; -ENOENT there is no such step; another error of libdrmq. */
 int client_approve_step(drmq_client *c, const char *queue, struct drmq_job_id step);

@@ -15,6 +15,8 @@
 #define STEP_ORIGIN_MAX (TOPIC_NAME_MAX + 1 - sizeof(RESULT_PREFIX STEP_PREFIX))
 /* Each name is followed by a space. */
 #define STEP_HEADER_TOPICS "drmq-step-topics"
+/* A node puts this header in front of those of a step that a restore copies for a queue of another name. */
+#define STEP_HEADER_COPY "drmq-step-copy"
 #define STEP_TOPICS_MAX 64u
 /* An idempotency key with this prefix is the same for all users. No client may use one. */
 #define STEP_KEY_PREFIX "drmq-step:"

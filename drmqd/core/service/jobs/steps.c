@@ -28,7 +28,7 @@ static const char *const term_headers[_STEP_TERM_MAX] = {
         [STEP_OWNER] = "drmq-step-owner",   [STEP_OWNER_GROUPS] = "drmq-step-owner-groups",
         [STEP_GROUP] = RESULT_HEADER_GROUP, [STEP_CLIENT] = "drmq-step-client",
         [STEP_STORER] = STEP_HEADER_STORER, [STEP_ORDERED] = "drmq-step-ordered",
-        [STEP_PARENT] = "drmq-step-parent",
+        [STEP_PARENT] = "drmq-step-parent", [STEP_COPY] = STEP_HEADER_COPY,
 };
 
 const char *step_term(const char *terms, enum step_term which) {
@@ -173,15 +173,21 @@ static char *make_terms(const struct request *r, const Drmq__Proto__StepRequest 
         byte_writer_u8(&w, 0); /* STEP_STORER */
         write_text(&w, "1");   /* STEP_ORDERED */
         byte_writer_u8(&w, 0);
+        byte_writer_u8(&w, 0); /* STEP_COPY */
         return take_terms(&w);
 }
 
-bool steps_need_mark(const struct request *r, uint64_t partition_id) {
+bool partition_has_steps(const struct broker *b, uint64_t partition_id) {
         const struct topic_partition *tp =
-                state_topic_partition(broker_metadata_state(r->broker), partition_id);
+                state_topic_partition(broker_metadata_state(b), partition_id);
+
+        return tp && step_origin(tp->topic->name);
+}
+
+bool steps_need_mark(const struct request *r, uint64_t partition_id) {
         struct grants g;
 
-        if (!r->conn || !tp || !step_origin(tp->topic->name))
+        if (!r->conn || !partition_has_steps(r->broker, partition_id))
                 return false;
         g = conn_grants(r->conn);
         return !grants_vouch_for_steps(&g);
@@ -287,10 +293,12 @@ static struct record_header header_of(const char *name, const char *value) {
                                        .value_size = strlen(value) };
 }
 
-enum drmq_error
-steps_stamp(const struct request *r, const struct batch_view *v, struct slice *ret) {
+enum drmq_error steps_stamp(const struct request *storer,
+                            bool is_copy,
+                            const struct batch_view *v,
+                            struct slice *ret) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = {};
-        _cleanup_(mem_freep) char *storer = owner_format(r->conn);
+        _cleanup_(mem_freep) char *name = storer ? owner_format(storer->conn) : NULL;
         _cleanup_(mem_freep) struct record_header *headers = NULL;
         const struct batch_seal seal = { .producer_id = v->producer_id,
                                          .producer_epoch = v->producer_epoch,
@@ -298,7 +306,7 @@ steps_stamp(const struct request *r, const struct batch_view *v, struct slice *r
         struct header_iterator own;
         struct record m;
         struct builder b;
-        size_t n = 1;
+        size_t n = 0;
         int k;
 
         if (v->n_records != 1 || v->last_offset_delta != 0 || batch_is_transactional(v))
@@ -307,12 +315,16 @@ steps_stamp(const struct request *r, const struct batch_view *v, struct slice *r
         k = k < 0 ? k : batch_iterator_next(&it, &m);
         if (k <= 0)
                 return k == -ENOMEM ? DRMQ_ERROR_NO_MEMORY : DRMQ_ERROR_CORRUPT_BATCH;
-        headers = storer ? new (struct record_header, (size_t) m.n_headers + 1) : NULL;
+        headers = name || !storer ? new (struct record_header, (size_t) m.n_headers + 2) : NULL;
         if (!headers)
                 return DRMQ_ERROR_NO_MEMORY;
-        headers[0] = header_of(term_headers[STEP_STORER], storer); /* the first one counts */
+        /* The first header of each name counts. */
+        if (storer)
+                headers[n++] = header_of(term_headers[STEP_STORER], name);
+        if (is_copy)
+                headers[n++] = header_of(term_headers[STEP_COPY], "1");
         header_iterator_init(&own, &m);
-        while (n <= m.n_headers && header_iterator_next(&own, headers + n))
+        for (size_t i = 0; i < m.n_headers && header_iterator_next(&own, headers + n); i++)
                 n++;
         builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
         k = builder_append(

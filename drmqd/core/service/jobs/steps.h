@@ -22,6 +22,7 @@ enum step_term {
         STEP_CLIENT, /* owner_format() of an owner who has a right through its host or its certificate */
         STEP_STORER, /* of a step with a mark, and those that continue it: owner_format() of its storer, or STEP_APPROVED */
         STEP_ORDERED, /* not empty: its jobs without ids may be sent in several pieces, to keep their order */
+        STEP_COPY,   /* not empty: it is held until it is approved, and is dropped with its queue */
         STEP_GROUP,  /* the name of the step's group; only in terms from step_terms_parse() */
         STEP_PARENT, /* likewise: step_parent_format() of the job that has chained the step */
         _STEP_TERM_MAX,
@@ -71,6 +72,8 @@ const struct topic_partition *step_find_target(struct request *r,
                                                const char *group);
 /* Whether the partition is ready for new steps. If the leader has yet to claim it, this fails the request. */
 bool step_target_is_ready(struct request *r, struct shard *s, uint64_t partition_id);
+/* Whether the partition belongs to a topic of steps. */
+bool partition_has_steps(const struct broker *b, uint64_t partition_id);
 /* Whether the client writes to a topic of steps without the right to vouch for their authors. Such steps need a mark,
  * in the same entry. */
 bool steps_need_mark(const struct request *r, uint64_t partition_id);
@@ -83,8 +86,11 @@ void steps_mark(const struct request *r,
                 uint64_t first,
                 uint64_t end);
 /* Marks are not copied by a mirror or a restore, so such a step also names its storer in a header. This makes that batch
- * from @v, which must have one message. */
-enum drmq_error steps_stamp(const struct request *r, const struct batch_view *v, struct slice *ret);
+ * from @v, which must have one message. @storer may be NULL. With @is_copy, the step gets STEP_COPY. */
+enum drmq_error steps_stamp(const struct request *storer,
+                            bool is_copy,
+                            const struct batch_view *v,
+                            struct slice *ret);
 /* Packs the step as a batch. Return: 0; -ENOMEM. */
 int step_pack(const struct step_message *m, int64_t time_ms, struct slice *ret);
 /* Builds a slice of the next proposal, which points into @ret_batch, and adds it to the head. Return: 0; -ENOMEM. */

@@ -117,13 +117,15 @@ static bool has_messages(const struct batch_view *v) {
                 envelope_parse((struct slice){ .data = v->data, .size = v->size }, &e));
 }
 
-/* Adds a row whose partition ends at @next. @storer is NULL unless its steps need a mark.
+/* Adds a row whose partition ends at @next. @storer is NULL unless its steps need a mark. @is_copy: they are
+ * to be held.
  * Return: an enum drmq_error; -ENOMEM. */
 static int draft_add_row(struct draft *d,
                          const struct mirror_slice *row,
                          const uint8_t *batch,
                          uint64_t next,
-                         const struct request *storer) {
+                         const struct request *storer,
+                         bool is_copy) {
         _cleanup_(slice_done) struct slice rest = {};
         const uint64_t id = le64_get(row->partition_id), base = le64_get(row->base_offset);
         uint64_t end = base, gap_end;
@@ -145,9 +147,9 @@ static int draft_add_row(struct draft *d,
 
         if (has_messages(&v))
                 remove_producer(&v);
-        if (storer && has_messages(&v) && !batch_is_control(&v)) {
+        if ((storer || is_copy) && has_messages(&v) && !batch_is_control(&v)) {
                 /* A leader does not compress steps, and a request has too many rows to unpack them here. */
-                r = batch_codec(&v) == CODEC_NONE ? (int) steps_stamp(storer, &v, &rest)
+                r = batch_codec(&v) == CODEC_NONE ? (int) steps_stamp(storer, is_copy, &v, &rest)
                                                   : DRMQ_ERROR_NOT_PERMITTED;
                 if (r != 0)
                         return r;
@@ -314,7 +316,9 @@ draft_add_time(struct draft *d, const struct mirror_slice *row, const struct mir
                 mirror_write_time(&d->starts, id, head_next_offset(&d->shard->head, id), ms);
 }
 
-static void append_rows(struct append *a, const struct mirror_slice *rows, bool is_start) {
+static void append_rows(struct append *a,
+                        const struct mirror_slice *rows,
+                        const Drmq__Proto__MirrorAppendRequest *q) {
         _cleanup_(draft_done) struct draft d = { .broker = a->request->broker, .shard = a->shard };
         const uint8_t *batch = a->request->frame.body.data;
         struct shard *s = a->shard;
@@ -336,13 +340,17 @@ static void append_rows(struct append *a, const struct mirror_slice *rows, bool 
                 else if (needs_mark && !steps_can_mark(a->request))
                         r = DRMQ_ERROR_NOT_PERMITTED;
                 else
-                        r = draft_add_row(
-                                &d, rows + i, batch, next, needs_mark ? a->request : NULL);
+                        r = draft_add_row(&d,
+                                          rows + i,
+                                          batch,
+                                          next,
+                                          needs_mark ? a->request : NULL,
+                                          q->is_copy && partition_has_steps(d.broker, id));
                 if (r == 0 && needs_mark)
                         steps_mark(a->request, &d.starts, id, next, head_next_offset(&s->head, id));
                 if (r == 0 && le32_get(rows[i].batch_bytes) > 0)
                         draft_add_time(&d, rows + i, i + 1 < a->n_rows ? rows + i + 1 : NULL);
-                if (r == 0 && is_start)
+                if (r == 0 && q->is_start)
                         mirror_write_op(
                                 &d.starts, MIRROR_OP_START, id, le64_get(rows[i].base_offset));
                 a->results[i] = (struct mirror_result){
@@ -396,5 +404,5 @@ void handle_mirror_append(struct request *r) {
         a->request = r;
         a->shard = s;
         a->n_rows = n;
-        append_rows(TAKE_PTR(a), rows, q->is_start);
+        append_rows(TAKE_PTR(a), rows, q);
 }

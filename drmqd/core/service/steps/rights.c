@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * What a step may do (I3 of runner.h), and FRAME_STEP_APPROVE. A step needs the rights of the author that it names.
- * If a client has stored it who cannot vouch for that author, it also needs that client's. An approval lifts both.
+ * If a client has stored it who cannot vouch for that author, it also needs that client's. An approval lifts both,
+ * and the hold on the steps of a restored copy.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -60,19 +61,9 @@ static bool may_be_forged(struct attempt *x) {
         return user;
 }
 
-bool rights_begin(struct attempt *x) {
-        const struct step_key *key = &x->step->key;
-        const struct state *s = x->runner->shard->state;
-        const char *mark = step_is_approved(s, key->partition_id, key->offset)
-                                   ? STEP_APPROVED
-                                   : step_storer(s, key->partition_id, key->offset);
-        char *terms;
+static bool set_term(struct attempt *x, enum step_term which, const char *value) {
+        char *terms = step_terms_with(x->terms, which, value);
 
-        x->step->is_held = false;
-        if (!mark)
-                return key->offset >= state_partition(s, key->partition_id)->steps->claimed_end ||
-                       !may_be_forged(x);
-        terms = step_terms_with(x->terms, STEP_STORER, mark);
         if (!terms) {
                 attempt_fail(x, TROUBLE_PASSING, "the leader is out of memory");
                 return false;
@@ -80,6 +71,20 @@ bool rights_begin(struct attempt *x) {
         mem_free(x->terms);
         x->terms = terms;
         return true;
+}
+
+bool rights_begin(struct attempt *x) {
+        const struct step_key *key = &x->step->key;
+        const struct state *s = x->runner->shard->state;
+        const char *storer = step_storer(s, key->partition_id, key->offset);
+
+        x->step->is_held = false;
+        if (step_is_approved(s, key->partition_id, key->offset))
+                return set_term(x, STEP_STORER, STEP_APPROVED) && set_term(x, STEP_COPY, "");
+        if (storer)
+                return set_term(x, STEP_STORER, storer);
+        return key->offset >= state_partition(s, key->partition_id)->steps->claimed_end ||
+               !may_be_forged(x);
 }
 
 /* ---- Authors and storers ---- */
@@ -136,8 +141,16 @@ party_may_send(struct attempt *x, enum step_term which, const char *topic, const
 }
 
 bool rights_allow_send(struct attempt *x, const char *topic, const char *group) {
-        return party_may_send(x, STEP_STORER, topic, group) &&
-               party_may_send(x, STEP_CLIENT, topic, group);
+        /* A lack of rights is reported first, because whoever approves the step must know of it. */
+        if (!party_may_send(x, STEP_STORER, topic, group) ||
+            !party_may_send(x, STEP_CLIENT, topic, group))
+                return false;
+        if (!step_term(x->terms, STEP_COPY)[0])
+                return true;
+        hold(x,
+             "its queue is a restored copy, so it sends to topic %s only after drmqctl batches approve",
+             topic);
+        return false;
 }
 
 /* Applies the same rules as when a client asks to create the queue. */
@@ -205,8 +218,7 @@ check_held(struct request *r, const struct shard *s, const Drmq__Proto__StepAppr
         else if (!step || !step->group)
                 request_fail(r, DRMQ_ERROR_BUSY, "The leader has not read the step yet");
         else if (!step->is_held)
-                request_fail(
-                        r, DRMQ_ERROR_INVALID_ARGUMENT, "The step is not held for lack of rights");
+                request_fail(r, DRMQ_ERROR_INVALID_ARGUMENT, "The step is not held");
         else
                 return true;
         return false;

@@ -18,7 +18,7 @@
  *  I8  Steps that wait count towards their queue's size limit, and stall the group that adds to them (backlog.c).
  *  I9  The steps of a deleted queue still run, but send nothing to that name and store no result. Their batches end at
  *      once, and the jobs that have not succeeded count as failed (orphans.c). The callback for such a failure creates
- *      no topic.
+ *      no topic. The steps of a restored copy send nothing, unless they were approved.
  *  I10 A follow-up that replaces the id of its own parent is dropped if a later job has that id (send.c).
  */
 

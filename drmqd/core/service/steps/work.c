@@ -224,7 +224,7 @@ static void forward_batch(struct attempt *x, json_t *batch) {
 static bool drop_after_deletion(const struct attempt *x, const char *topic) {
         const char *deleted = attempt_deleted_queue(x);
 
-        if (!deleted || streq(topic, deleted))
+        if (!deleted || streq(topic, deleted) || step_term(x->terms, STEP_COPY)[0])
                 return deleted != NULL;
         if (!json_is_true(json_object_get(x->json, "abandoned")) || !topic_name_is_valid(topic) ||
             state_topic(attempt_metadata(x), topic))
