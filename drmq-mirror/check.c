@@ -193,7 +193,7 @@ static int check(struct engine *m) {
         p->goal = p->source->end_offset;
 
         r = await_mirror(m) ?: m->source->ops->refresh_offsets(m->source) ?: groups_compare(m, /* is_final= */ true, &n_groups);
-        m->n_differences += n_groups;
+        m->n_differences += n_groups + m->n_missing;
         if (r >= 0 && n_groups == 0 && m->is_native)
                 r = compare_state(m);
         return r ?: group_settings_sync(m) ?: compare_messages(m);

@@ -60,6 +60,10 @@ static void key_drop(struct pair *p, struct map_node *n) {
         mem_free(CONTAINER_OF(n, struct lone_key, node));
 }
 
+static bool has_name(const struct record_header *h, const char *name) {
+        return h->key_size == strlen(name) && memcmp(h->key, name, h->key_size) == 0;
+}
+
 /* Leaves out the headers that a target adds to steps. */
 static uint32_t add_headers(uint32_t crc, const struct record *r) {
         const uint8_t *first = r->headers;
@@ -68,8 +72,7 @@ static uint32_t add_headers(uint32_t crc, const struct record *r) {
 
         header_iterator_init(&it, r);
         while (header_iterator_next(&it, &h) && h.value &&
-               h.key_size == strlen(STEP_HEADER_STORER) &&
-               memcmp(h.key, STEP_HEADER_STORER, h.key_size) == 0)
+               (has_name(&h, STEP_HEADER_STORER) || has_name(&h, STEP_HEADER_COPY)))
                 first = h.value + h.value_size;
         return crc32c(crc, first, r->headers_size - (size_t) (first - r->headers));
 }

@@ -156,6 +156,10 @@ bool patterns_match(const struct patterns *p, const char *name) {
         return any_matches(p, name, /* is_negated= */ false) && !patterns_exclude(p, name);
 }
 
+bool patterns_are_none(const struct patterns *p) {
+        return p->n == 1 && streq(p->all[0], "!*");
+}
+
 void patterns_done(struct patterns *p) {
         while (p->n > 0)
                 mem_free(p->all[--p->n]);

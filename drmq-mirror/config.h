@@ -40,4 +40,6 @@ struct patterns {
 int patterns_parse(struct patterns *p, const char *list, bool is_topic);
 bool patterns_match(const struct patterns *p, const char *name);
 bool patterns_exclude(const struct patterns *p, const char *name);
+/* Whether the list is "!*". */
+bool patterns_are_none(const struct patterns *p);
 void patterns_done(struct patterns *p);

@@ -405,6 +405,7 @@ static int chunk_send(struct chunk *c, unsigned n_before) {
         const struct lane *l = c->lane;
 
         q.is_start = c->is_start;
+        q.is_copy = l->mirror->is_copy;
         c->was_sent = true;
         c->is_ahead = n_before > 0;
         c->call.sent_body = c->body;

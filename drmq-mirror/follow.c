@@ -42,7 +42,6 @@ struct follower {
         char problem[MIRROR_TEXT_MAX], groups_problem[MIRROR_TEXT_MAX];
         char uncovered[MIRROR_TEXT_MAX]; /* a sentence that names the topics that are not copied */
         char late_problem[MIRROR_TEXT_MAX]; /* for mirrored.refused_check */
-        size_t n_missing; /* topics that were named, and that the source lacked at the start */
         bool is_checked; /* the last round has written a snapshot with all that a promotion requires */
         bool has_caught_up, has_promoted;
 };
@@ -557,7 +556,7 @@ static int run_loop(struct follower *f) {
                     ((!m->exits_at_end && !m->hold.is_pending) ||
                      (f->is_checked && f->groups_error == 0 && !is_behind(m)))) {
                         announce(f);
-                        if (m->exits_at_end && (!m->promotes || count_failed(m) + f->n_missing > 0))
+                        if (m->exits_at_end && (!m->promotes || count_failed(m) + m->n_missing > 0))
                                 return 0;
                         r = m->promotes ? promoter_start(m, &f->promoter) : 0;
                         if (r < 0)
@@ -598,10 +597,7 @@ int follow_run(struct engine *m) {
         size_t n_failed;
         int r, signal_number;
 
-        f.n_missing = mirror_log_missing(m, m->exits_at_end ? LOG_ERR : LOG_WARNING);
-        if (m->groups_wanted.n == 0)
-                log_notice(
-                        "The offsets of consumer groups are not copied; select them with --groups");
+        m->n_missing = mirror_log_missing(m, m->exits_at_end ? LOG_ERR : LOG_WARNING);
         m->source->timeout_usec = m->target->timeout_usec = MIN(m->timeout_usec, STEP_USEC);
         m->needs_refresh = true;
         notify_ready();
@@ -638,5 +634,5 @@ int follow_run(struct engine *m) {
                 return exit_code_of(r);
         if (m->exits_at_end && n_failed == 0 && m->source->topics.n_nodes == 0)
                 return EXIT_NOTHING;
-        return n_failed > 0 || (m->exits_at_end && f.n_missing > 0) ? EXIT_PARTLY : EXIT_DONE;
+        return n_failed > 0 || (m->exits_at_end && m->n_missing > 0) ? EXIT_PARTLY : EXIT_DONE;
 }

@@ -123,7 +123,7 @@ static int is_collected(const struct engine *m, const char *name) {
 }
 
 /* A misspelled name would leave a group without its offsets. This waits until every topic is read. */
-static void warn_of_missing(struct engine *m) {
+static void report_missing(struct engine *m) {
         if (m->has_checked_groups || m->topics.n_nodes == 0)
                 return;
         TOPICS_FOREACH(m, t) {
@@ -136,11 +136,15 @@ static void warn_of_missing(struct engine *m) {
         for (size_t i = 0; i < m->groups_wanted.n; i++) {
                 const char *name = m->groups_wanted.all[i];
 
-                if (!strpbrk(name, "*!") && is_collected(m, name) == 0)
-                        log_warning(
-                                "%s has no offsets of group \"%s\" in these topics, or the user may not see them",
-                                m->label,
-                                name);
+                if (strpbrk(name, "*!") || is_collected(m, name) != 0)
+                        continue;
+                (void) log_full_errno(
+                        m->exits_at_end || m->is_check ? LOG_ERR : LOG_WARNING,
+                        0,
+                        "%s has no offsets of group \"%s\" in these topics, or the user may not see them. Correct --groups, or leave the name out",
+                        m->label,
+                        name);
+                m->n_missing++;
         }
 }
 
@@ -150,10 +154,10 @@ int groups_read(struct engine *m) {
         forget(m, /* is_source= */ true);
         if (m->is_native)
                 r = native_list_groups(m->source, /* with_progress= */ true, collect);
-        else if (m->groups_wanted.n > 0)
+        else if (!patterns_are_none(&m->groups_wanted))
                 r = m->source->ops->list_groups(m->source, on_offset, NULL);
         if (r >= 0)
-                warn_of_missing(m);
+                report_missing(m);
         return r;
 }
 

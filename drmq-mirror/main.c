@@ -34,6 +34,7 @@ enum {
         OPTION_RESTORE,
         OPTION_REPLICAS,
         OPTION_RETENTION,
+        OPTION_WITH_SCHEDULES,
         OPTION_WITHOUT_SCHEDULES,
         OPTION_PROGRESS,
         OPTION_TIMEOUT,
@@ -65,7 +66,7 @@ static const struct option_spec options[] = {
         { OPTION_GROUPS,
           "groups",
           "LIST",
-          "the groups whose offsets are copied (default: none)",
+          "the groups whose offsets are copied; * is all, and !* is none",
           NULL },
         { 'e', "exit", NULL, "exit when the target has caught up", NULL },
         { OPTION_PROMOTE, "promote", NULL, "like -e, and then open the topics for writes", NULL },
@@ -99,6 +100,11 @@ static const struct option_spec options[] = {
           "retention",
           "TIME",
           "with --restore: keep messages for TIME, or forever",
+          NULL },
+        { OPTION_WITH_SCHEDULES,
+          "with-schedules",
+          NULL,
+          "with --restore: give a copy under another name the schedules",
           NULL },
         { OPTION_WITHOUT_SCHEDULES,
           "without-schedules",
@@ -143,14 +149,14 @@ static const struct option_spec options[] = {
 
 static const struct program program = {
         .name = "drmq-mirror",
-        .usage = "--from LIST --topics LIST [OPTION...]",
+        .usage = "--from LIST --topics LIST --groups LIST [OPTION...]",
         .summary = "Copies topics from a Kafka or DRMQ cluster into DRMQ, with the same offsets,\n"
                    "and follows them.",
         .options = options,
         .n_options = ELEMENTSOF(options),
         .footer = "Examples:\n"
                   "  drmq-mirror --from kafka1:9092 --topics 'orders*,users' --groups '*'\n"
-                  "  drmq-mirror --from kafka1:9092 --topics 'orders*' --check\n"
+                  "  drmq-mirror --from kafka1:9092 --topics 'orders*' --groups '*' --check\n"
                   "  drmq-mirror --from drmq://site-a:9092 --topics '*' --groups '*'",
 };
 
@@ -272,10 +278,16 @@ static int parse_argv(int argc, char **argv) {
              r >= 0 && *id;
              id++)
                 r = options_exclude(&o, OPTION_CHECK, *id);
+        if (r >= 0)
+                r = options_exclude(&o, OPTION_WITH_SCHEDULES, OPTION_WITHOUT_SCHEDULES);
         if (r < 0)
                 return r;
         if (!arg_from || !arg_from[0] || mirror.topics_wanted.n == 0)
                 return options_error(&o, "Both --from and --topics are required");
+        if (mirror.groups_wanted.n == 0)
+                return options_error(
+                        &o,
+                        "--groups is required: '*' copies the offsets of all consumer groups, and '!*' those of none");
 
         mirror.is_check = options_has(&o, OPTION_CHECK);
         mirror.promotes = options_has(&o, OPTION_PROMOTE);
@@ -283,7 +295,9 @@ static int parse_argv(int argc, char **argv) {
         mirror.adopts = options_has(&o, OPTION_ADOPT);
         mirror.accepts_gaps = options_has(&o, OPTION_ACCEPT_GAPS);
         mirror.skips_hold = options_has(&o, OPTION_NO_HOLD);
-        mirror.skips_schedules = options_has(&o, OPTION_WITHOUT_SCHEDULES);
+        mirror.is_copy = mirror.restored && !streq(mirror.restored, mirror.topics_wanted.all[0]);
+        mirror.skips_schedules = options_has(&o, OPTION_WITHOUT_SCHEDULES) ||
+                                 (mirror.is_copy && !options_has(&o, OPTION_WITH_SCHEDULES));
         arg_progress = options_has(&o, OPTION_PROGRESS);
         mirror.is_native = after_scheme(arg_from, DRMQ_SCHEME) || after_scheme(arg_from, "unix:") ||
                            (!arg_properties && after_scheme(arg_from, TLS_SCHEME)) ||
@@ -296,8 +310,11 @@ static int parse_argv(int argc, char **argv) {
                         " are for a DRMQ source");
         if (mirror.n_replicas > 0 && !mirror.restored)
                 return options_error(&o, "--replicas needs --restore");
-        if ((mirror.has_retention || mirror.skips_schedules) && !mirror.restored)
-                return options_error(&o, "--retention and --without-schedules need --restore");
+        if ((mirror.has_retention || mirror.skips_schedules ||
+             options_has(&o, OPTION_WITH_SCHEDULES)) &&
+            !mirror.restored)
+                return options_error(
+                        &o, "--retention, --with-schedules and --without-schedules need --restore");
         if (mirror.restored &&
             (!mirror.is_native || !mirror.promotes || mirror.adopts ||
              mirror.topics_wanted.n != 1 || !topic_name_is_valid(mirror.topics_wanted.all[0])))

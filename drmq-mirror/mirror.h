@@ -162,6 +162,7 @@ struct engine {
         uint64_t n_replicas;   /* of that topic in the target; 0: as in the source */
         uint64_t retention_ms; /* of that topic, if .has_retention */
         bool has_retention, skips_schedules;
+        bool is_copy; /* that topic gets another name */
         struct patterns topics_wanted, groups_wanted;
         usec_t timeout_usec;
         bool is_native, is_check, exits_at_end, promotes, adopts, accepts_gaps, skips_hold;
@@ -173,6 +174,7 @@ struct engine {
         bool is_due;        /* the main loop has work to do now */
         bool needs_refresh; /* of the topics */
         bool has_checked_groups;
+        size_t n_missing; /* topics and groups that were named, and that the source lacked at the start */
         uint64_t batch_bytes_max;
         struct progress progress;
         uint64_t n_messages, n_bytes; /* copied or compared */

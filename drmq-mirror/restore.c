@@ -33,22 +33,30 @@ int restore_placement(const struct mirrored *t, Drmq__Proto__NewTopic *topic) {
         return r;
 }
 
+static void replace_setting(struct source_topic *t, enum policy_setting tag, uint64_t value) {
+        char configs[CONFIG_ALL_MAX + 1];
+
+        t->settings[tag] = value;
+        (void) snprintf(configs, sizeof(configs), "%s", t->configs);
+        config_text_forget(configs, tag);
+        (void) snprintf(t->configs, strlen(t->configs) + 1, "%s", configs);
+}
+
 void restore_set_retention(const struct engine *m, struct source_topic *t) {
         const struct companion *c =
                 companion_of(t->name, /* ret_origin= */ NULL, /* group= */ NULL);
-        uint64_t *ms = t->settings + DRMQ_SETTING_RETENTION_MS;
-        char configs[CONFIG_ALL_MAX + 1];
+        const uint64_t ms = m->has_retention ? m->retention_ms : DRMQ_RETENTION_FOREVER;
+        const uint64_t old_ms = t->settings[DRMQ_SETTING_RETENTION_MS];
+        const bool is_queue = m->restored && streq(t->name, m->source->new_name);
 
-        if (!m->has_retention || !t->configs)
+        if ((!m->has_retention && !m->is_copy) || !t->configs ||
+            (!is_queue && c != companions + COMPANION_DEAD_LETTERS))
                 return;
-        /* The retention of dead letters is only ever extended. */
-        if (!streq(t->name, m->source->new_name) &&
-            (c != companions + COMPANION_DEAD_LETTERS || *ms == 0 || *ms >= m->retention_ms))
-                return;
-        *ms = m->retention_ms;
-        (void) snprintf(configs, sizeof(configs), "%s", t->configs);
-        config_text_forget(configs, POLICY_RETENTION_MS);
-        (void) snprintf(t->configs, strlen(t->configs) + 1, "%s", configs);
+        /* The retention of dead letters is only ever extended. Without one, they have the node's. */
+        if (is_queue || ms == DRMQ_RETENTION_FOREVER || (old_ms > 0 && old_ms < ms))
+                replace_setting(t, POLICY_RETENTION_MS, ms);
+        if (m->is_copy) /* R3 */
+                replace_setting(t, POLICY_RETENTION_BYTES, 0);
 }
 
 uint64_t restore_schedule_id(const struct pair *p, uint64_t id) {

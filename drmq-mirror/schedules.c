@@ -213,12 +213,6 @@ translate(const struct engine *m, struct listing *wanted, const struct listing *
                                         x.owner,
                                         x.name);
                 }
-                if (!stored && !streq(m->source->old_name, m->source->new_name))
-                        log_warning(
-                                "The copy %s gets the schedule %s. To leave schedules out, restore with --without-schedules, or run: drmqctl schedules remove %s",
-                                x.topic,
-                                x.name,
-                                x.name);
                 if (native_copy(&x.base, &copy) < 0)
                         return -ENOMEM;
                 message_free(wanted->all[i]);

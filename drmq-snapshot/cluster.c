@@ -204,7 +204,7 @@ int snapshot_source_of_cluster(const struct tool *t, struct snapshot_source **re
         if (r == -EMFILE)
                 return log_error_errno(
                         -EREMOTE,
-                        "The cluster has more than the %u shards that one archive can restore. Back up each node",
+                        "The cluster has more than the %u shards that one archive can restore. Back up each node with --own-shards",
                         DATADIR_SHARDS_MAX);
         if (r < 0)
                 return log_error_errno(r, "Cannot combine the nodes' snapshots: %m");

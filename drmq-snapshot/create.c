@@ -220,6 +220,7 @@ int create_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
         struct tool copy = *(const struct tool *) userdata, *t = &copy;
         _cleanup_(mem_freep) char *url = NULL;
         char name[BACKUP_NAME_MAX];
+        int r;
 
         if (t->to && s3_is_url(t->to) && t->to[url_length(t->to)] == '/') {
                 backup_name(name);
@@ -235,6 +236,10 @@ int create_run(_unused_ char **args, _unused_ size_t n_args, void *userdata) {
                 log_error("'%.100s' is not a valid snapshot name: " SNAPSHOT_NAME_RULE, t->name);
                 return EXIT_USAGE;
         }
-        return t->to ? create_archive(t, streq(t->to, "-") ? CREATE_QUIETLY : CREATE_AND_PRINT)
-                     : held_create(t);
+        if (!t->to)
+                return held_create(t);
+        r = create_archive(t, streq(t->to, "-") ? CREATE_QUIETLY : CREATE_AND_PRINT);
+        if (t->is_cluster && r == -EREMOTE)
+                log_notice("To back up only the shards of this node, use --own-shards");
+        return r;
 }

@@ -384,7 +384,7 @@ static int show(struct drill *d, enum output_form form) {
 int drill_with(char **sources,
                size_t n_sources,
                const struct tool *t,
-               int (*use)(const struct drill_node *n, void *userdata),
+               int (*use)(const struct drill_node *n, uint64_t n_messages, void *userdata),
                void *userdata) {
         _cleanup_(drill_done) struct drill d = {
                 .tool = *t,
@@ -413,7 +413,7 @@ int drill_with(char **sources,
         r = drill_node_start(&d.node, d.tool.from_bucket ?: t->bucket, start_usec)
                     ?: read_topics(&d);
         if (r == 0 && t->topic)
-                r = d.n_readable > 0 ? use(&d.node, userdata)
+                r = d.n_readable > 0 ? use(&d.node, d.total.n, userdata)
                                      : log_error_errno(-EIO, "Nothing was restored");
         d.lacks_work = t->topic && r == EXIT_PARTLY;
         return r == 0 || d.lacks_work ? show(&d, t->form) : r;

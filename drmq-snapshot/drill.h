@@ -9,5 +9,5 @@
 int drill_with(char **sources,
                size_t n_sources,
                const struct tool *t,
-               int (*use)(const struct drill_node *n, void *userdata),
+               int (*use)(const struct drill_node *n, uint64_t n_messages, void *userdata),
                void *userdata);

@@ -49,7 +49,9 @@ static struct tool arg_tool = { .timeout_usec = CONNECT_TIMEOUT_USEC, .n_keep = 
 /* clang-format off */
 #define OPTION_LEVEL { "level", "N", "zstd compression level, 1 (default) to 19", .id = ARG_LEVEL }
 #define OPTION_BUCKET { "bucket", "URL", "check the cold data at URL", .text = &arg_tool.bucket }
-#define OPTION_CLUSTER { "cluster", NULL, "back up all shards of the cluster", .flag = &arg_tool.is_cluster }
+#define OPTION_CLUSTER { "cluster", NULL, "back up all shards (the default for an archive)", .flag = &arg_tool.is_cluster }
+#define OPTION_OWN_SHARDS \
+        { "own-shards", NULL, "back up only this node's shards, not at one moment", .flag = &arg_tool.own_shards, .excludes = "cluster" }
 #define OPTION_PROGRESS { "progress", NULL, "show progress", .flag = &arg_tool.progress }
 #define OPTION_STATUS { "status", "FILE", "record the result for the node in FILE.*", .text = &arg_tool.status_stem }
 #define OPTION_ACCEPT_SPLIT \
@@ -63,6 +65,7 @@ static const struct verb_option create_options[] = {
           .text = &arg_tool.to,
           .selects = true },
         OPTION_CLUSTER,
+        OPTION_OWN_SHARDS,
         { "dir",
           "DIR",
           "back up a stopped node's data directory",
@@ -78,6 +81,7 @@ static const struct verb_option create_options[] = {
 
 static const struct verb_option rotate_options[] = {
         OPTION_CLUSTER,
+        OPTION_OWN_SHARDS,
         { "keep",
           "N",
           "the number of backups to keep (default 7)",
@@ -115,16 +119,15 @@ static const struct verb_option restore_options[] = {
 };
 
 static int parse_retention(const struct options *o, _unused_ int key, const char *value) {
-        uint64_t ms;
-
         arg_tool.retention = value;
-        return setting_parse_age(o, topic_setting_def(DRMQ_SETTING_RETENTION_MS), value, &ms);
+        return setting_parse_age(
+                o, topic_setting_def(DRMQ_SETTING_RETENTION_MS), value, &arg_tool.retention_ms);
 }
 
 static const struct verb_option restore_topic_options[] = {
         { "as",
           "NAME",
-          "give the topic another name",
+          "make a copy under another name",
           .text = &arg_tool.new_name,
           .selects = true },
         { "replicas",
@@ -138,6 +141,11 @@ static const struct verb_option restore_topic_options[] = {
           "give the topic another retention, or forever",
           "forever|default",
           .parse = parse_retention },
+        { "with-schedules",
+          NULL,
+          "with --as: give the copy the topic's schedules",
+          .flag = &arg_tool.copies_schedules,
+          .excludes = "without-schedules" },
         { "without-schedules",
           NULL,
           "leave out the topic's schedules",
@@ -170,7 +178,7 @@ static const struct verb verbs[] = {
           "",
           "create a snapshot on the node, or an archive (--to)",
           create_run,
-          .example = "create --cluster --to backup.tar.zst",
+          .example = "create --to backup.tar.zst",
           .details = "Without --to, the node keeps the snapshot until you delete it.",
           .options = create_options },
         { "rotate",
@@ -319,6 +327,8 @@ static int parse_argv(int argc, char **argv) {
                 return options_error(&o, "restore needs FILE..., --from-bucket or both");
         if (arg_verb->run == restore_run && !arg_tool.data_dir)
                 return options_error(&o, "restore needs --data-dir");
+        if (arg_verb->run == rotate_run || (arg_tool.to && !arg_tool.dir))
+                arg_tool.is_cluster = !arg_tool.own_shards;
         return 0;
 }
 

@@ -7,6 +7,8 @@
  *  I2  The copy is a read-only mirror until it is complete. After a failure, only the mirrors of this run's node are
  *      deleted, so no other client's messages can be.
  *  I3  The drill's node runs no steps, so those that were unfinished run in the cluster. Any that cannot are reported.
+ *      In a copy under another name, they are held.
+ *  I4  The cluster is not changed if retention would delete every restored message.
  */
 
 #include <stdio.h>
@@ -37,6 +39,10 @@ static void job_done(struct job *j) {
         create_set_interruptible(NULL);
         drmq_client_free(j->client);
         mem_free((void *) j->environment);
+}
+
+static bool is_copy(const struct job *j) {
+        return !streq(j->name, j->tool->topic);
 }
 
 static bool is_unfinished(const struct drmq_mirror *m) {
@@ -175,6 +181,10 @@ static int check_work(const struct job *j, const struct drill_node *node) {
                                 j->name);
                 w.is_complete &= !is_missing;
         }
+        if (w.is_unfinished && is_copy(j))
+                log_notice(
+                        "The follow-ups and callbacks of the copy are held until you approve them; see: drmqctl batches list %s",
+                        j->name);
         return w.is_complete ? 0 : EXIT_PARTLY;
 }
 
@@ -194,17 +204,59 @@ static uint64_t default_retention_ms(drmq_client *c) {
         return 0;
 }
 
-/* Finds the append time of the oldest message, or INT64_MAX. */
-static int find_oldest(drmq_client *c, const char *topic, int64_t *ret_ms) {
+/* Returns the maximum age of a topic with these settings in the cluster. 0: none. */
+static uint64_t max_age_ms(const struct job *j, const uint64_t settings[static DRMQ_SETTINGS_MAX]) {
+        uint64_t ms = settings[DRMQ_SETTING_RETENTION_MS];
+
+        if (ms == 0 && settings[DRMQ_SETTING_CLEANUP] == 0 &&
+            settings[DRMQ_SETTING_RETENTION_BYTES] == 0 &&
+            settings[DRMQ_SETTING_LOCAL_RETENTION_MS] == 0)
+                ms = default_retention_ms(j->client);
+        return ms < USEC_INFINITY / USEC_PER_MSEC ? ms : 0;
+}
+
+/* Finds the append time of the oldest message from @since_ms on, or INT64_MAX. */
+static int find_oldest(drmq_client *c, const char *topic, int64_t since_ms, int64_t *ret_ms) {
         const struct drmq_offset_info *all;
         size_t n;
-        const int r = drmq_topic_offsets(c, topic, DRMQ_FROM_TIME, 1, &all, &n);
+        const int r =
+                drmq_topic_offsets(c, topic, DRMQ_FROM_TIME, MAX(since_ms, INT64_C(1)), &all, &n);
 
         *ret_ms = INT64_MAX;
         for (size_t i = 0; r >= 0 && i < n; i++)
-                if (all[i].append_time_ms > 0)
+                if (all[i].append_time_ms >= MAX(since_ms, INT64_C(1)))
                         *ret_ms = MIN(*ret_ms, all[i].append_time_ms);
         return r;
+}
+
+/* I4 */
+static int check_retention(const struct job *j, drmq_client *backup) {
+        const struct tool *t = j->tool;
+        uint64_t settings[DRMQ_SETTINGS_MAX], ms;
+        int64_t kept_ms = 0;
+        char retention[FORMAT_MAX];
+        int r;
+
+        if (is_copy(j) && !t->retention)
+                return 0;
+        r = drmq_topic_settings(backup, t->topic, settings);
+        if (t->retention)
+                settings[DRMQ_SETTING_RETENTION_MS] = t->retention_ms;
+        if (is_copy(j))
+                settings[DRMQ_SETTING_RETENTION_BYTES] = 0;
+        ms = r < 0 ? 0 : max_age_ms(j, settings);
+        if (ms > 0)
+                r = find_oldest(backup, t->topic, now_wall_ms() - (int64_t) ms, &kept_ms);
+        if (r < 0)
+                return connect_error(
+                        backup, r, "Cannot check the age of the messages in the backup");
+        if (kept_ms != INT64_MAX)
+                return 0;
+        return log_error_errno(
+                -ESTALE,
+                "All messages of topic %s are older than its retention of %s, which would delete them again, so nothing was restored. Give a longer one with --retention, or --retention forever",
+                t->topic,
+                format_duration(retention, ms * USEC_PER_MSEC));
 }
 
 /* Messages keep their append times, so they may be too old for the topic @name as soon as they are back. */
@@ -217,14 +269,10 @@ warn_of_age(const struct job *j, drmq_client *backup, const char *old, const cha
 
         if (r < 0)
                 return r == -ENOENT ? 0 : r;
-        ms = settings[DRMQ_SETTING_RETENTION_MS];
-        if (ms == 0 && settings[DRMQ_SETTING_CLEANUP] == 0 &&
-            settings[DRMQ_SETTING_RETENTION_BYTES] == 0 &&
-            settings[DRMQ_SETTING_LOCAL_RETENTION_MS] == 0)
-                ms = default_retention_ms(j->client);
-        if (ms == 0 || ms >= USEC_INFINITY / USEC_PER_MSEC)
+        ms = max_age_ms(j, settings);
+        if (ms == 0)
                 return 0;
-        r = find_oldest(backup, old, &oldest_ms);
+        r = find_oldest(backup, old, /* since_ms= */ 0, &oldest_ms);
         if (r < 0 || oldest_ms == INT64_MAX)
                 return r;
         left_ms = oldest_ms + (int64_t) ms - now_wall_ms();
@@ -269,7 +317,7 @@ static int warn_of_retention(const struct job *j, const struct drill_node *node)
 
 /* ---- Copying ---- */
 
-static int copy(const struct drill_node *node, void *userdata) {
+static int copy(const struct drill_node *node, uint64_t n_messages, void *userdata) {
         const struct job *j = userdata;
         const struct tool *t = j->tool;
         _cleanup_(mem_freep) char *timeout =
@@ -299,11 +347,13 @@ static int copy(const struct drill_node *node, void *userdata) {
                 argv[n++] = "--retention";
                 argv[n++] = t->retention;
         }
-        if (t->skips_schedules)
-                argv[n] = "--without-schedules";
+        if (t->skips_schedules || t->copies_schedules)
+                argv[n] = t->skips_schedules ? "--without-schedules" : "--with-schedules";
 
         /* The unpacking may have taken long. */
         r = timeout && replicas ? check_cluster(j) : log_oom();
+        if (r >= 0 && n_messages > 0)
+                r = check_retention(j, node->client);
         if (r < 0)
                 return r;
         create_set_interruptible(NULL);

@@ -21,13 +21,15 @@ struct tool {
         uint64_t n_keep;         /* --keep */
         bool progress;           /* --progress */
         bool accepts_split;      /* --accept-split */
-        bool is_cluster;         /* --cluster */
+        bool is_cluster;         /* --cluster, which may be implied */
         uint32_t n_replicas;     /* --replicas; 0: as in the backup */
         bool own_shards;         /* --own-shards */
         const char *status_stem; /* --status */
         const char *topic;       /* of restore-topic */
         const char *new_name;    /* --as */
         const char *retention;   /* --retention */
+        uint64_t retention_ms;   /* its value */
+        bool copies_schedules;   /* --with-schedules */
         bool skips_schedules;    /* --without-schedules */
 };
 

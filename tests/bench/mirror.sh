@@ -84,7 +84,7 @@ server_start kafka-1
 kafka=$(server_address kafka-1)
 lines "$messages" "$work/lines"
 create lag 8
-spawn mirror drmq-mirror --from "$kafka" --topics lag
+spawn mirror drmq-mirror --from "$kafka" --topics lag --groups '!*'
 wait_for drmqctl offsets lag >/dev/null 2>&1
 sync -f "$work"
 lags=$(lag)

@@ -175,7 +175,7 @@ def worker(node: Node, n: int) -> None:
 def mirror(node: Node, n: int, scheme: str = "drmq") -> None:
     wide_topics(node, n)
     target = node.enter_context(Node()).start()
-    command = "drmq-mirror", "--from", f"{scheme}://{node.address}", "--topics", "w.*"
+    command = "drmq-mirror", "--from", f"{scheme}://{node.address}", "--topics", "w.*", "--groups", "!*"
     target.run(*command, "-e")
     deliver(node, n, target.spawn("drmq-recv", *(f"w.{i}" for i in range(n)), "--from", "beginning"),
             target.spawn(*command))

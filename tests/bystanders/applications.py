@@ -293,7 +293,7 @@ def schedule(app):
     app.start("drmq-recv", topic, "--json")
 
 
-def start_standby(app, topic, *options):
+def start_standby(app, topic, groups="!*"):
     """Also starts the topic's sender. Returns the address of the standby."""
     standby = f"unix:{app.directory}/socket"
     login = app.cluster.variables("drmq.env")
@@ -301,9 +301,9 @@ def start_standby(app, topic, *options):
             "--from-ca", login["DRMQ_CA"], "--from-user", "shop", "--from-password-file", login["DRMQ_PASSWORD_FILE"]]
     app.start("drmqd", "--node", app.name, "--data-dir", "standby", "--port", 0, "--listen", standby, settings=None)
     until((app.directory / "socket").exists, "the standby to listen", 0.05)
-    app.cluster.run(*copy, "-e")
+    app.cluster.run(*copy, "--groups", "!*", "-e")
     send(app, topic)
-    app.start(*copy, *options, settings=None, reports=False)
+    app.start(*copy, "--groups", groups, settings=None, reports=False)
     return standby
 
 
@@ -317,7 +317,7 @@ def mirror(app):
 def standby_progress(app):
     """A number arrives when the standby knows that its job is finished."""
     topic = app.topic()
-    standby = start_standby(app, topic, "--groups", app.group)
+    standby = start_standby(app, topic, app.group)
     app.start("drmq-recv", topic, "-g", app.group, reports=False)
     app.start("drmq-recv", topic, "-g", "observer", "--exec",
               f'until drmqctl jobs show {topic} "$DRMQ_PARTITION:$DRMQ_OFFSET" --group {app.group} --json | '

@@ -55,7 +55,7 @@ transact() { # NAME
         for n in 1 2 3 4; do
                 wait_until has_lines committed $(($(wc -l <committed) + 2))
                 cp committed "acked-$n"
-                on "$n" drmq-snapshot create --cluster --to "$n.tar" --timeout 60s
+                on "$n" drmq-snapshot create --to "$n.tar" --timeout 60s
         done
         touch stop
         wait "${pids[@]}"
@@ -121,9 +121,9 @@ transact() { # NAME
 @test "backups continue without one node, and fail in plain sight if it has the only replica of a shard" {
         cluster_start 3 --set log.segment_size=1M
         drmq-send everywhere a
-        on 1 drmq-snapshot rotate --cluster backups --keep 1
+        on 1 drmq-snapshot rotate backups --keep 1
         cluster_kill 1
-        drmq-snapshot rotate --cluster backups --keep 1 --status good --timeout 60s
+        drmq-snapshot rotate backups --keep 1 --status good --timeout 60s
         [ -e good.ok ]
         [ "$(find backups -type f | wc -l)" = 1 ]
         drmq-snapshot drill --cluster backups
@@ -134,14 +134,15 @@ transact() { # NAME
         drmq-send single b
         lost=$(holder single)
         other=$((lost % 3 + 1))
-        drmq-snapshot rotate --cluster backups --keep 1
+        drmq-snapshot rotate backups --keep 1
         whole=$(echo backups/*)
         cluster_kill "$lost"
         drmq-send everywhere c
 
-        run_timeout drmq-snapshot create --cluster --to none.tar -b "$(cluster_address "$other")" --timeout 2s
+        run_timeout drmq-snapshot create --to none.tar -b "$(cluster_address "$other")" --timeout 2s
         expect 1
         says 'Cannot back up the cluster'
+        says 'use --own-shards'
         prints_nothing find . -name 'none.tar*'
 
         # The node's own shards are saved, but the run has failed, and the last copy of the lost shard stays.
@@ -164,7 +165,7 @@ transact() { # NAME
                 printf '{"partition":%d,"value":"x"}\n' 0 1 2 | drmq-send scratch --json --atomic
                 drmqctl topics delete scratch --yes
         done
-        drmq-snapshot create --cluster --to all.tar
+        drmq-snapshot create --to all.tar
         drmqctl node ok-to-stop 3 --wait
         cluster_kill 3
 
@@ -175,7 +176,7 @@ transact() { # NAME
         drmq-snapshot restore backups --data-dir data
         # Each node lacks some shards, and at least one has a replica that has lost its quorum.
         for n in 1 2; do
-                on "$n" run_timeout drmq-snapshot create --to "$n.tar"
+                on "$n" run_timeout drmq-snapshot create --own-shards --to "$n.tar"
                 expect 7
                 drmq-snapshot restore "$n.tar" --data-dir "data-$n"
                 [ "$(drmq-recv kept -e --dir "data-$n")" = a ]

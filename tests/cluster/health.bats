@@ -180,12 +180,12 @@ all_agree() {
         read -r node shard < <(place_of single)
         other=$((node % 3 + 1))
 
-        drmq-snapshot create -b "$(cluster_address "$node")" --to old.tar.zst
+        drmq-snapshot create --own-shards -b "$(cluster_address "$node")" --to old.tar.zst
         created=$EPOCHSECONDS
         drmq-snapshot verify old.tar.zst --json | jq -e '.missing_shards == []'
         drmq-send triple newer
         let_time_pass_until "$((created + 2))000" 'the next backup must have a later time'
-        run -7 drmq-snapshot create -b "$(cluster_address "$other")" --to log.tar.zst
+        run -7 drmq-snapshot create --own-shards -b "$(cluster_address "$other")" --to log.tar.zst
         # A clean stop writes a checkpoint, which then has the list of shards.
         cluster_kill "$other" TERM
         run -7 drmq-snapshot create --dir "$(cluster_data "$other")" --to checkpoint.tar.zst

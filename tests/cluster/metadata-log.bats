@@ -27,7 +27,7 @@ inflate() { seq -f "%0240g-$1" 4500 | xargs drmqctl topics create >/dev/null; }
 # A snapshot closes the segment.
 churn() { # NODE
         inflate $((++n_changes)) &&
-                drmq-snapshot create -b "$(cluster_address "$1")" --to "scratch-$n_changes"
+                drmq-snapshot create --own-shards -b "$(cluster_address "$1")" --to "scratch-$n_changes"
 }
 
 is_gone_after_churn() { churn "$1" && [ ! -e "$2" ]; }

@@ -157,7 +157,7 @@ shows() { [ "$(drmq-recv "$1" -e | sort | xargs)" = "$2" ]; }
         client ordered drmq-recv orders -g ordered --ordered
         client pipe drmq-recv orders -g pipe --to piped --exec 'read -r n; printf %s "$n"'
         client piped drmq-recv piped
-        client mirror drmq-mirror --from "drmq://$DRMQ_BROKERS" -b "$far" --topics orders
+        client mirror drmq-mirror --from "drmq://$DRMQ_BROKERS" -b "$far" --topics orders --groups '!*'
         client job drmq-recv jobs -g workers -n 1 --exec 'echo ran >>runs; read -r _ <gate'
         # These two, the pipeline and the mirror learn nothing until the node has gone.
         client late-reader drmq-recv orders

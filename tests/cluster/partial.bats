@@ -34,13 +34,13 @@ shrink_to() { # SHARD NODE
         node=$(cluster_address 1)
         drmqctl shards add
         cluster_wait_healthy
-        drmq-snapshot rotate backups -b "$node" --keep 1
+        drmq-snapshot rotate --own-shards backups -b "$node" --keep 1
         first=$(echo backups/*)
         shrink_to 2 3
         cluster_until 20 has_no_replica 1 2
 
         for _ in 1 2; do
-                run -7 drmq-snapshot rotate backups -b "$node" --keep 1
+                run -7 drmq-snapshot rotate --own-shards backups -b "$node" --keep 1
                 [[ $output == *"Keeping $first, because no newer backup here contains shard 2"* ]]
         done
         [ -e "$first" ]
@@ -64,7 +64,7 @@ shrink_to() { # SHARD NODE
 
         # Shard 3 has no leader, so the node rejects the request until the other one is back.
         cluster_kill "$other" TERM
-        drmq-snapshot create -b "$(cluster_address "$node")" --to a.tar.zst --timeout 100s 2>errors 3>&- &
+        drmq-snapshot create --own-shards -b "$(cluster_address "$node")" --to a.tar.zst --timeout 100s 2>errors 3>&- &
         creator=$!
         cluster_until 40 grep -q 'was not created' "$cluster/$node/log"
         shrink_to 2 "$keeper"

@@ -170,7 +170,7 @@ kafka_reader() { timeout 60 kcat -b "$DRMQ_BROKERS" -C -q -t "$1" -c 1 -X "clien
 
         for partition in 0 1 2 3 4; do drmq-send lonely --partition "$partition" "$partition"; done
         for node in 1 2 3 4 5; do
-                drmq-snapshot create -b "$(cluster_address "$node")" --to "$node.tar.zst" || [ $? -eq 7 ]
+                drmq-snapshot create --own-shards -b "$(cluster_address "$node")" --to "$node.tar.zst" || [ $? -eq 7 ]
                 drmq-send plain "after $node"
         done
         run -7 drmq-snapshot restore 1.tar.zst --data-dir part

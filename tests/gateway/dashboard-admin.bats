@@ -22,6 +22,6 @@ load dashboard
         start_drmqd_as source
         seq 10 | drmq-send -b "$source" orders
         start_three --set "cold.url=file://$BATS_TEST_TMPDIR/bucket"
-        timeout 60 drmq-mirror --from "drmq://$source" --topics orders -e
+        timeout 60 drmq-mirror --from "drmq://$source" --topics orders --groups '!*' -e
         scenario mirrors
 }

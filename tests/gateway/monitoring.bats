@@ -142,7 +142,7 @@ has_alert() { has_result "ALERTS{$1}" 2>/dev/null; }
         start_drmqd_as source
         drmq-send -b "$source" mirrored message
         cluster_start 3 --set log.checkpoint_size=1M
-        drmq-mirror --from "drmq://$source" --topics mirrored >/dev/null 2>&1 3>&- &
+        drmq-mirror --from "drmq://$source" --topics mirrored --groups '!*' >/dev/null 2>&1 3>&- &
         pids+=($!)
         drmqctl topics create orders --partitions 3
         start_prometheus

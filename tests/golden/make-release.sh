@@ -56,7 +56,9 @@ save() {
         start_node "$node" "${options[@]}"
         # shellcheck disable=SC2046 # words
         fill $(parts_at "$level")
-        drmq-snapshot create --to running.tar.zst
+        own_shards=()
+        [[ $(drmq-snapshot help create 2>&1) != *--own-shards* ]] || own_shards=(--own-shards)
+        drmq-snapshot create "${own_shards[@]}" --to running.tar.zst
         ((level < 11)) || drmq-snapshot create --cluster --to cluster.tar.zst
         if ((level >= 8)); then
                 drmqctl topics create open

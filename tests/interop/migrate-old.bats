@@ -42,7 +42,7 @@ start_old_kafka() { # JARS [PROPERTY]...
         admin create ancient 1 message.format.version=0.10.2
         for topic in ancient recreated; do seq 10 | kcat -P -b "$plain" -t "$topic"; done
         printf '%s\n' security.protocol=SSL "ssl.ca.location=$tls/ca.pem" >client.properties
-        run -6 drmq-mirror --from "$secure" -F client.properties --topics '*' -e
+        run -6 drmq-mirror --from "$secure" -F client.properties --topics '*' --groups '!*' -e
         [[ $output == *'not valid for host 127.0.0.1'* ]]
 
         echo ssl.endpoint.identification.algorithm= >>client.properties
@@ -76,7 +76,7 @@ has_id() { drmqctl mirrors list --json | jq -es "any(.topic == \"$1\" and .sourc
         admin create resting 1 retention.ms=259200000
         for topic in orders recreated resting; do seq 10 | kcat -P -b "$plain" -t "$topic" -z zstd -H h=1; done
         timeout "$limit" kcat -b "$plain" -G billing -X auto.offset.reset=earliest -e orders
-        drmq-mirror --from "$secure" -F client.properties --topics resting -e
+        drmq-mirror --from "$secure" -F client.properties --topics resting --groups '!*' -e
         drmqctl topics describe resting --table | grep -i retention | grep -q 3d
         start mirror drmq-mirror --from "$secure" -F client.properties --topics orders,recreated --groups '*'
         for topic in orders recreated; do eventually is_equal "$topic"; done
@@ -99,7 +99,7 @@ has_id() { drmqctl mirrors list --json | jq -es "any(.topic == \"$1\" and .sourc
         start kafka "${jvm[@]}" -cp "$installed/old-kafka/*" kafka.Kafka kafka.properties
         eventually admin create upgraded 1
         for topic in orders resting; do seq 5 | kcat -P -b "$plain" -t "$topic"; done
-        drmq-mirror --from "$plain" --topics resting -e
+        drmq-mirror --from "$plain" --topics resting --groups '!*' -e
         for topic in orders resting; do eventually is_equal "$topic"; done
         for topic in orders resting; do eventually has_id "$topic"; done
         drmqctl mirrors promote orders

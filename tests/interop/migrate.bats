@@ -92,7 +92,7 @@ copies_more() { eventually has_at_least payments $(($(drmq-recv payments -e | wc
         for type in PKCS12 JKS; do keytool -importcert -noprompt -file ca.pem -storetype $type -keystore ca.$type -storepass changeit; done
         try() { # LISTENER PROPERTY...
                 printf '%s\n' "${@:2}" >try.properties
-                drmq-mirror --from "$(apache_address "$1")" -F try.properties --topics secrets -e --timeout 20s
+                drmq-mirror --from "$(apache_address "$1")" -F try.properties --topics secrets --groups '!*' -e --timeout 20s
         }
         fails() { # STATUS TEXT LISTENER PROPERTY...
                 run "-$1" try "${@:3}"
@@ -125,7 +125,7 @@ copies_more() { eventually has_at_least payments $(($(drmq-recv payments -e | wc
         for topic in recreated overtaken forbidden fine; do apache_admin create "x-$topic" 1; done
         apache_admin create x-truncated 2:3 min.insync.replicas=1 unclean.leader.election.enable=true
         for topic in recreated overtaken truncated forbidden fine; do send "x-$topic" 1 10; done
-        start mirror drmq-mirror "${from[@]}" --topics 'x-*'
+        start mirror drmq-mirror "${from[@]}" --topics 'x-*' --groups '!*'
         for topic in recreated overtaken truncated forbidden; do eventually is_equal "x-$topic"; done
         apache_kill 3
         eventually in_sync_is x-truncated 1

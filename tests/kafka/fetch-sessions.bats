@@ -52,7 +52,7 @@ check_mirror() { # SCHEME
 
         start_drmqd_as target
         target=unix:$(drmqd_dir target)/socket
-        mirror=(drmq-mirror --from "$1://$KAFKA" -b "$target" --topics wide)
+        mirror=(drmq-mirror --from "$1://$KAFKA" -b "$target" --topics wide --groups '!*')
         drmqctl topics create wide --partitions 200
         "${mirror[@]}" -e
         "${mirror[@]}" 3>&- &

@@ -353,7 +353,7 @@ def mirror_late(t: str, option: str) -> None:
     with node("origin") as origin:
         sh(f"drmq-send {t} a")
         let_time_pass(1.1, "the message must be older than its copy")
-        sh(f"drmq-mirror --from drmq://{origin} -b {target} --topics {t} {option}")
+        sh(f"drmq-mirror --from drmq://{origin} -b {target} --topics {t} --groups '!*' {option}")
 
 
 @kind

@@ -191,7 +191,8 @@ def backups(topic, directory):
         try:
             until(lambda: read(topic))
             for i in range(5):
-                subprocess.run(["drmq-snapshot", "create", "--to", f"{directory}/{i}.tar.zst"], check=True)
+                archive = f"{directory}/{i}.tar.zst"
+                subprocess.run(["drmq-snapshot", "create", "--own-shards", "--to", archive], check=True)
         finally:
             stop.set()
         for writer in writers:

@@ -34,6 +34,14 @@ has_batch() { drmqctl batches list --json | jq -es "any($1)" >/dev/null; }
 summary_is() { all_of calls -f '%h\n' | grep -F "\"queue\":\"$1\"" | grep "\"succeeded\":$2"; }
 restore() { run --separate-stderr timeout --kill-after=5 120 env TMPDIR="$PWD" drmq-snapshot restore-topic --json "$@"; }
 
+# Approves the step of the copy that is held from sending to the topic.
+approve() { # COPY TOPIC
+        local held=".topic == \"$1\" and (.problem // \"\" | test(\"restored copy.* topic $2 \"))"
+
+        wait_until has_batch "$held"
+        drmqctl batches approve "$1" "$(drmqctl batches list --json | jq -r "select($held).step")"
+}
+
 block() { drmqctl topics create "$1" --partitions 1 --max-partition-bytes 1K && drmq-send "$1" --compress none "$(printf '%-2000s' full)"; }
 unblock() { drmqctl topics alter "$1" --max-partition-bytes 1G; }
 # Acknowledges a job whose follow-ups go to these topics.
@@ -251,7 +259,7 @@ is_listed() { drmqctl topics list --table | grep -qF "$1 "; }
         holds next 'chained full'
 }
 
-@test "a restore brings back follow-ups and batches, under any name" {
+@test "a restore brings back follow-ups and batches, and a copy holds them until they are approved" {
         for name in jobs copy; do
                 [ "$name" = jobs ] || teardown
                 queue='jobs'
@@ -261,9 +269,16 @@ is_listed() { drmqctl topics list --table | grep -qF "$1 "; }
                 unblock next
                 restore jobs "$name.tar.zst" --as "$name"
                 expect 0
+                if [ "$name" = copy ]; then
+                        says 'held until you approve'
+                        wait_until has_batch '.state == "stuck"'
+                        holds next full
+                        approve copy next
+                fi
                 wait_until holds next 'full one'
                 holds calls ''
                 queue=$name succeed
+                [ "$name" = jobs ] || approve copy calls
                 wait_until holds "drmq-steps.$name" ''
                 holds calls 'then'
                 summary_is "$name" 2
@@ -294,7 +309,21 @@ is_listed() { drmqctl topics list --table | grep -qF "$1 "; }
         restore jobs backup.tar.zst --as copy
         expect 0
         queue=copy succeed
+        approve copy calls
         wait_until holds calls 'failure then'
+}
+
+@test "the deletion of a copy sends nothing to other queues" {
+        begin
+        drmq-snapshot create --to backup.tar.zst
+        drmqctl topics delete drmq-steps.jobs jobs --yes
+        unblock next
+        restore jobs backup.tar.zst --as copy
+        expect 0
+        drmqctl topics delete copy --yes
+        wait_until has_no_orphans
+        holds calls ''
+        holds next full
 }
 
 @test "a copy of a step has only the rights of whoever stored the original" {
@@ -365,5 +394,6 @@ is_listed() { drmqctl topics list --table | grep -qF "$1 "; }
         restore unsent unsent.tar.zst --as sent
         expect 7
         says 'still being sent'
+        approve sent sent
         wait_until has_batch '.topic == "sent" and .state == "running" and .total == 2'
 }

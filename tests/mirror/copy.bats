@@ -123,7 +123,7 @@ has_settings() { [ "$(settings a)" = "$(settings b)" ]; }
 }
 
 @test "on a terminal, the progress line shows the lag while following, and a bar with -e" {
-        local terminal=(perl "$BATS_TEST_DIRNAME/../lib/terminal.pl" drmq-mirror --from "drmq://$A" -b "$B" --topics "$topic")
+        local terminal=(perl "$BATS_TEST_DIRNAME/../lib/terminal.pl" drmq-mirror --from "drmq://$A" -b "$B" --topics "$topic" --groups '!*')
 
         a drmq-send "$topic" 1 2 3
         printf '%s\n' 'see 3 messages, [^\n]*, lag 0' 'signal INT' 'end 0' | "${terminal[@]}"
@@ -158,15 +158,30 @@ has_settings() { [ "$(settings a)" = "$(settings b)" ]; }
         says 'different messages at offset 3'
 }
 
-@test "a name in --groups that the source lacks gets a warning" {
+@test "a name in --groups that the source lacks is an error, and prevents the promotion" {
         a drmq-send "$topic" 1 2
         a drmqctl groups commit billing "$topic" 1
-        for mode in -e --check; do
-                mirror "$mode" --groups billing,biling
-                expect 0
+        for mode in -e:7 --check:1 --promote:7; do
+                mirror "${mode%:*}" --groups billing,biling
+                expect "${mode#*:}"
                 says 'no offsets of group "biling"'
                 [[ $stderr != *'"billing"'* ]]
         done
+        has_state mirroring
+}
+
+@test "--groups is required, and !* copies no group" {
+        local copy=(drmq-mirror --from "drmq://$A" -b "$B" --topics "$topic" -e)
+
+        a drmq-send "$topic" 1 2
+        a drmqctl groups commit "$topic" "$topic" 1
+        run_timeout "${copy[@]}"
+        expect 2
+        says "--groups is required.*'!\*'"
+        run ! b drmqctl topics describe "$topic"
+        run_timeout "${copy[@]}" --groups '!*'
+        expect 0
+        [ "$(b drmq-recv "$topic" -g "$topic" --single -n 1)" = 1 ]
 }
 
 @test "--check finds a purge on the target, and a group of an acked topic that is left out gets a warning" {
@@ -301,7 +316,7 @@ holds() { "$1" drmqctl clean >/dev/null && [ "$("$1" drmq-recv "$topic" -e -f '%
 @test "a file gives the options, and a plain address of a DRMQ node is read natively" {
         a drmq-send "$topic" plain
         a drmq-send "$topic" urgent --priority 1
-        printf '\xef\xbb\xbf[mirror]\r\nfrom = %s # the source\r\ntopics = "%s", "none*"\r\nbrokers = %s\r\n' \
+        printf '\xef\xbb\xbf[mirror]\r\nfrom = %s # the source\r\ntopics = "%s", "none*"\r\ngroups = !*\r\nbrokers = %s\r\n' \
                 "$(cat "$(drmqd_dir a)/address")" "$topic" "$B" >mirror.conf
         run_timeout drmq-mirror -c mirror.conf -e --progress
         expect 0
@@ -310,7 +325,7 @@ holds() { "$1" drmqctl clean >/dev/null && [ "$("$1" drmq-recv "$topic" -e -f '%
         echo 'adopt = yes' >>mirror.conf
         run_timeout drmq-mirror -c mirror.conf
         expect 2
-        says 'mirror.conf:5: --adopt can be given only on the command line'
+        says 'mirror.conf:6: --adopt can be given only on the command line'
 }
 
 fail_job() { # PARTITION VALUE

@@ -49,7 +49,6 @@ fill() {
 
 has_its_state() { # TOPIC
         listing "$1" | diff before -
-        drmqctl topics describe "$1" --json | grep -F 2592000000
         drmqctl groups describe workers --json | grep -F "\"$1/concurrency\""
         [ "$(drmq-recv "$1" -g workers -e)" = waiting ]
         [ "$(drmq-recv "$1" -g reader --single -n 1)" = dead ]
@@ -81,6 +80,7 @@ has_its_state() { # TOPIC
         jq -e '.is_complete and .messages == 4' <<<"$output"
         [ "$(topics)" = 'dlq.workers.jobs jobs other' ]
         has_its_state jobs
+        drmqctl topics describe jobs --json | grep -F 2592000000
         [ "$(drmq-recv dlq.workers.jobs -e)" = dead ]
         drmqctl groups describe workers | grep -E 'Lease.*(2min|120000)'
 
@@ -102,7 +102,7 @@ has_its_state() { # TOPIC
         pids+=($!)
         wait_until has_member ordered
 
-        restore jobs backup.tar.zst --as copy
+        restore jobs backup.tar.zst --as copy --with-schedules
         expect 0
         kill "${pids[@]}"
         wait "${pids[@]}"
@@ -114,53 +114,63 @@ has_its_state() { # TOPIC
         listing jobs | diff before -
         [ "$(drmq-recv jobs -g workers -e)" = waiting ]
 
-        restore ticks backup.tar.zst --as ticks2
+        restore ticks backup.tar.zst --as ticks2 --with-schedules
         expect 0
         [ "$(timeout 60 drmq-recv ticks2 -n $(($(jq .messages <<<"$output") + 1)) | tail -n 1)" = fast ]
 }
 
-@test "retention that deletes restored messages gets a warning, and can be replaced" {
-        is_empty() { prints_nothing drmq-recv "$1" -e; }
+@test "a copy has no retention, and a restore that retention would empty is refused" {
         retention() { drmqctl topics describe "$1" --json | jq -r 'if .retention_forever then "forever" else .retention_ms end'; }
 
         start_drmqd
         fill
-        drmqctl topics alter jobs --retention 21d
+        drmqctl topics alter jobs --retention 21d --retention-bytes 1G
         drmqctl topics alter dlq.workers.jobs --retention 1h
         drmq-send plain one
+        drmq-send emptied one
+        drmqctl topics purge emptied --yes
+        sent=$EPOCHSECONDS
         drmq-snapshot create --to backup.tar.zst
         restore jobs backup.tar.zst --retention 7
         expect 2
-        restore jobs backup.tar.zst --as same
-        expect 0
-        says 'retention of 1h begins to delete the restored messages of topic dlq.workers.same in'
-        [[ $stderr != *'messages of topic same'* ]]
-
-        restore jobs backup.tar.zst --as kept --retention forever
+        restore jobs backup.tar.zst --as kept
         expect 0
         [[ $stderr != *retention* ]]
         [ "$(retention kept) $(retention dlq.workers.kept) $(retention jobs)" = 'forever forever 1814400000' ]
-
-        restore plain backup.tar.zst --as short --retention 1s
+        drmqctl topics describe kept --json | jq -e '(.retention_bytes // 0) == 0'
+        restore jobs backup.tar.zst --as asked --retention 2h
         expect 0
-        says 'Topic short has restored messages that are older than its retention of 1s'
-        wait_until is_empty short
+        says 'retention of 2h begins to delete the restored messages of topic dlq.workers.asked in'
+
+        let_time_pass_until "$((sent + 2))000" 'the message must be older than the retention'
+        drmqctl topics delete plain emptied --yes
+        restore emptied backup.tar.zst --retention 1s
+        expect 0
+        restore plain backup.tar.zst --retention 1s
+        expect 1
+        says 'older than its retention of 1s.*nothing was restored.*--retention'
+        drmqctl config set log.max_age 1s
+        restore plain backup.tar.zst
+        expect 1
+        says 'older than its retention of 1s'
+        run ! drmqctl topics describe plain
         drmqctl config set log.max_age 1h
-        restore plain backup.tar.zst --as inherited
+        restore plain backup.tar.zst
+        expect 0
         says 'retention of 1h begins to delete'
 }
 
-@test "a copy can leave the names of the schedules to the original" {
+@test "a copy leaves the schedules to the original, which can do without them too" {
         start_drmqd
         fill
         drmq-snapshot create --to backup.tar.zst
         drmqctl topics delete jobs --yes
-        restore jobs backup.tar.zst --as copy --without-schedules
+        restore jobs backup.tar.zst --as copy
+        expect 0
+        has_its_state copy
+        restore jobs backup.tar.zst --without-schedules
         expect 0
         prints_nothing drmqctl schedules list --json
-        has_its_state copy
-        restore jobs backup.tar.zst --as other
-        says 'The copy other gets the schedule tick\. .*--without-schedules'
 }
 
 @test "the schedule of a user who was removed after the backup comes back paused" {
@@ -176,7 +186,7 @@ has_its_state() { # TOPIC
         drmq-snapshot create --to backup.tar.zst
         drmqctl users remove gone --yes
 
-        restore jobs backup.tar.zst --as jobs2
+        restore jobs backup.tar.zst --as jobs2 --with-schedules
         expect 0
         says 'Schedule gone.jobs2 is paused'
         [[ ${stderr?} != *'Run there'* ]]
@@ -202,7 +212,7 @@ has_its_state() { # TOPIC
         drmq-snapshot restore backup.tar.zst --data-dir "$(drmqd_dir old)/data"
         start_drmqd_as old
         pids+=("$(<"$(drmqd_dir old)/pid")")
-        run_timeout drmq-mirror --from "unix:$(drmqd_dir old)/socket" --restore jobs --topics empty --promote
+        run_timeout drmq-mirror --from "unix:$(drmqd_dir old)/socket" --restore jobs --topics empty --groups '!*' --promote
         expect 7
         prints_nothing drmq-recv empty -e
         prints_nothing drmqctl mirrors list
@@ -300,8 +310,8 @@ has_its_state() { # TOPIC
         shard_of() { drmqctl topics describe "$1" --json | jq '.partitions[0].shard'; }
         holders() { drmqctl shards --json | jq "select(.shard == $(shard_of "$1")) | .node"; }
         holder=$(holders single)
-        drmq-snapshot rotate -b "$(cluster_address "$holder")" with
-        run_timeout drmq-snapshot rotate -b "$(cluster_address $((holder % 3 + 1)))" without --status backup
+        drmq-snapshot rotate --own-shards -b "$(cluster_address "$holder")" with
+        run_timeout drmq-snapshot rotate --own-shards -b "$(cluster_address $((holder % 3 + 1)))" without --status backup
         expect 7
         [ -e backup.ok ]
 

@@ -173,7 +173,7 @@ next_job() { "$1" drmq-recv jobs -g workers -n 1 --take 1; }
         PATH=$release/build/bin:$PATH start_drmqd_as old --set cluster.feature_level=13
         A=$old a "$release/build/bin/drmq-send" "$topic" old
         for from in "drmq://$old" "$(cat "$(drmqd_dir old)/address")"; do
-                run_timeout drmq-mirror --from "$from" -b "$B" --topics "$topic"
+                run_timeout drmq-mirror --from "$from" -b "$B" --topics "$topic" --groups '!*'
                 expect 1
                 says "Cannot read from $from: .*below feature level 14.*Upgrade all nodes"
         done

@@ -155,7 +155,7 @@ END
         printf '%s\n' security.protocol=SSL ssl.keystore.{location=old.p12,password=secret} >"$root/tmp/properties"
         start_node "${inside[@]}" drmqctl dev
         # The source is the node's port without TLS, so the error after loading the keystore is that of the connection.
-        run ! "${inside[@]}" drmq-mirror -b "$brokers" --from "$brokers" -F properties --topics '*' --check --timeout 1s
+        run ! "${inside[@]}" drmq-mirror -b "$brokers" --from "$brokers" -F properties --topics '*' --groups '!*' --check --timeout 1s
         [[ $output == *"$brokers"* && $output != *old.p12* ]]
 }
 

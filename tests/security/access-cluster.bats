@@ -208,7 +208,7 @@ never_serves_anonymous() {
         local node
 
         start_secured
-        drmq-snapshot create -b "$(socket_of 2)" --to "$BATS_TEST_TMPDIR/backup"
+        drmq-snapshot create --own-shards -b "$(socket_of 2)" --to "$BATS_TEST_TMPDIR/backup"
         for node in 1 2 3; do
                 cluster_kill "$node"
                 cluster_wipe "$node"

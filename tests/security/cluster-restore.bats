@@ -60,7 +60,7 @@ add_app() {
         as_app drmq-send single kept
         mkdir saved
         for n in 1 2 3; do
-                on "$n" drmq-snapshot rotate "backups-$n" || [ $? = 7 ]
+                on "$n" drmq-snapshot rotate --own-shards "backups-$n" || [ $? = 7 ]
                 mkdir "saved/$n"
                 cp -r "$n"/node1.c* "saved/$n"
         done

@@ -77,7 +77,7 @@ bearer() { http "${@:2}" -H "Authorization: Bearer $1"; }
         begin_with_short_token
         cp token stale
         spawn drmq-recv -b "$TCP" --token-file stale "$topic" >/dev/null 2>stale.log
-        spawn drmq-mirror --from "drmq://$TCP" --from-token-file token -b "$target" --topics "$topic"
+        spawn drmq-mirror --from "drmq://$TCP" --from-token-file token -b "$target" --topics "$topic" --groups '!*'
         exec 7<>input
         spawn sh -c 'exec drmq-send "$@" <input' sh -b "$TCP" --token-file token "$topic" 7>&-
         copied() { drmq-recv -b "$target" "$topic" -e 2>/dev/null | grep -q "$1"; }

@@ -147,7 +147,7 @@ version_of() { # ARCHIVE
         drmqctl topics delete secret --yes
         drmqctl clean --wait
         for n in 1 2 3; do
-                drmq-snapshot -b "$(cluster_address "$n")" create --to "$n.tar.zst"
+                drmq-snapshot -b "$(cluster_address "$n")" create --own-shards --to "$n.tar.zst"
         done
         follower=$(cluster_follower 1)
         cluster_kill "$follower"

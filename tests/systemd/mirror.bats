@@ -26,7 +26,7 @@ has_copied() { [ "$(on standby all_of orders | xargs)" = "$1" ]; }
         on primary drmqctl users add standby --admin --password-file /etc/drmq/mirrors/primary.password
         on primary drmq-send orders one
         configure mirrors/primary '[mirror]' 'from = drmq://127.0.0.1:9091' 'from_user = standby' \
-                'from_password_file = /etc/drmq/mirrors/primary.password' 'brokers = unix:/run/drmq/standby.sock' 'topics = *'
+                'from_password_file = /etc/drmq/mirrors/primary.password' 'brokers = unix:/run/drmq/standby.sock' 'topics = *' 'groups = *'
 
         systemctl start "$unit"
         wait_until has_copied one

@@ -42,7 +42,7 @@ has() { [ "$(on "$1" all_of "$2" | xargs)" = "$3" ]; } # NODE TOPIC MESSAGES
 
 @test "a worker, its commands and a mirror stay with their cluster beside another, until the record is removed" {
         configure source '[node]' listen=127.0.0.1:9091
-        configure mirrors/m '[mirror]' from=drmq://127.0.0.1:9091 topics=orders
+        configure mirrors/m '[mirror]' from=drmq://127.0.0.1:9091 topics=orders 'groups=*'
         override drmq-mirror@m.service RestartSec=100ms
         remove_package_defaults
         systemctl start drmqd@node1 drmqd@source

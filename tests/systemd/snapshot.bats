@@ -108,7 +108,7 @@ n_backups() { # [DIRECTORY]
 
         # Nodes that use one directory do not delete each other's backups.
         for n in 1 2 1; do
-                drmq-snapshot rotate "$BATS_TEST_TMPDIR/all" --keep 1 -b "unix:/run/drmq/node$n.sock" || [ $? = 7 ]
+                drmq-snapshot rotate --own-shards "$BATS_TEST_TMPDIR/all" --keep 1 -b "unix:/run/drmq/node$n.sock" || [ $? = 7 ]
         done
         [ "$(n_backups "$BATS_TEST_TMPDIR/all")" -eq 2 ]
 }

@@ -61,7 +61,7 @@ def read(lab: Lab) -> float:
 
 def mirror(lab: Lab, topic: str, source: str, target: str) -> float:
     return lab.copy_rate(options.n * 1024, lambda: lab.run(
-        "drmq-mirror", "--from", f"drmq://{source}", "-b", target, "--topics", topic, "--exit"))
+        "drmq-mirror", "--from", f"drmq://{source}", "-b", target, "--topics", topic, "--groups", "!*", "--exit"))
 
 
 def mirror_to_cluster(lab: Lab) -> float:

@@ -326,7 +326,7 @@ copy_turn() {
         [ "$(side=target tool drmqctl offsets "$topic" --json | jq -s 'map(.offset) | add')" = "$count" ] || die "the copy is incomplete"
         calc "$count * $value_bytes / $took / 1e6"
 }
-backlog_mirror_turn() { copy_turn drmq-mirror --from "drmq://$(side_address)" --topics "$topic" -e; }
+backlog_mirror_turn() { copy_turn drmq-mirror --from "drmq://$(side_address)" --topics "$topic" --groups '!*' -e; }
 restore_turn() { copy_turn drmq-snapshot restore-topic "$topic" "$work/$side.tar.zst"; }
 row_backlog-mirror() { compare_growth backlog_mirror_turn; }
 row_backlog-restore() { used_mib=600 compare_growth restore_turn; }

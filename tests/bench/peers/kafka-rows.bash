@@ -102,7 +102,7 @@ row_kafka-delivery() {
 # ---- Mirrors: each copies a topic of its own from Kafka to DRMQ ----
 
 launch_mirror() {
-        server_spawn 1 drmq-mirror -b "$(server_address drmq-1)" --from "$(server_address kafka-1)" --topics "$row-drmq"
+        server_spawn 1 drmq-mirror -b "$(server_address drmq-1)" --from "$(server_address kafka-1)" --topics "$row-drmq" --groups '!*'
 }
 
 # The JVM has the options of connect-mirror-maker.sh. Neither tool translates the offsets of groups.

@@ -144,7 +144,7 @@ names_it_alone() { # ASKED DOWN
         other=$(($(cluster_leader "$shard") % 3 + 1))
         drmqctl topics create "$topic" --partitions 40
         [ "$(drmqctl -b "$(cluster_address "$other")" topics describe "$topic" --json | jq '.partitions | all(.leader)')" = true ]
-        run_timeout drmq-snapshot create -b "$(cluster_address "$other")" --to "$BATS_TEST_TMPDIR/archive"
+        run_timeout drmq-snapshot create --own-shards -b "$(cluster_address "$other")" --to "$BATS_TEST_TMPDIR/archive"
         expect 7
         says "Node $other has no replica of shard $shard"
         run_timeout drmq-snapshot restore "$BATS_TEST_TMPDIR/archive" --data-dir "$BATS_TEST_TMPDIR/restored"

@@ -336,10 +336,10 @@ has_voters() { # SHARD N
         with=$(drmqctl leader "$shard" --json | jq .leader)
         without=$((with % 3 + 1))
 
-        run_timeout drmq-snapshot create --to "$BATS_TEST_TMPDIR/all" -b "$(cluster_address "$with")"
+        run_timeout drmq-snapshot create --own-shards --to "$BATS_TEST_TMPDIR/all" -b "$(cluster_address "$with")"
         expect 0
         silent
-        run_timeout drmq-snapshot create --to "$BATS_TEST_TMPDIR/some" -b "$(cluster_address "$without")"
+        run_timeout drmq-snapshot create --own-shards --to "$BATS_TEST_TMPDIR/some" -b "$(cluster_address "$without")"
         expect 7
         says "Node $without has no replica of shard $shard, so the snapshot omits that shard's messages"
         run_timeout drmq-snapshot create -b "$(cluster_address "$without")"
@@ -356,7 +356,7 @@ has_voters() { # SHARD N
         cluster_check_numbers "$topic" 10
         cluster_kill 1
         cluster_kill 2
-        run_timeout drmq-snapshot create --to "$BATS_TEST_TMPDIR/a" -b "$(cluster_address 3)" --timeout 8s
+        run_timeout drmq-snapshot create --own-shards --to "$BATS_TEST_TMPDIR/a" -b "$(cluster_address 3)" --timeout 8s
         expect 5
         says 'back up its data directory as it is with --dir'
         # It was asked again and again.
@@ -373,7 +373,7 @@ has_voters() { # SHARD N
         mkdir "$cluster"
         cluster_start 3
         seq 10 | drmq-send "$topic"
-        drmq-snapshot create --to "$BATS_TEST_TMPDIR/a" -b "$(cluster_address 2)"
+        drmq-snapshot create --own-shards --to "$BATS_TEST_TMPDIR/a" -b "$(cluster_address 2)"
         for i in 1 2 3; do
                 cluster_kill "$i"
                 cluster_wipe "$i"

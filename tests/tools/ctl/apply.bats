@@ -343,12 +343,12 @@ END
         start_drmqd_as source --set log.sync=never
         from=$(cat "$BATS_FILE_TMPDIR/source/address")
         drmqctl -b "$from" apply - <<<$'[topic m]\nretention = 1d\n[schedule s]\ntopic = m\nevery = 1d'
-        timeout 60 drmq-mirror --from "$from" --topics m -e
+        timeout 60 drmq-mirror --from "$from" --topics m --groups '!*' -e
         drmqctl schedules list s
         apply 0 '[topic t]' --prune --yes
         changes 'add topic t'
         [ "$(drmqctl export 2>/dev/null | xargs)" = '[topic t] partitions = 1' ]
-        timeout 60 drmq-mirror --from "$from" --topics m --promote
+        timeout 60 drmq-mirror --from "$from" --topics m --groups '!*' --promote
         apply 8 '[topic t]' --prune --dry-run
         changes 'remove schedule s|remove topic m deletes the topic and its messages'
 }

@@ -139,14 +139,14 @@ is_held() {
         n=$(drmqctl schedules list "$t" --json | jq .skipped)
         start_drmqd_as standby
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/standby/socket
-        drmq-mirror --from "drmq://$source" --topics "$t" 3>&- &
+        drmq-mirror --from "drmq://$source" --topics "$t" --groups '!*' 3>&- &
         mirror=$!
         wait_until has '.no_overlap == false'
         kill "$mirror"
         wait "$mirror"
         mirror=
         drmqctl -b "$source" schedules alter "$t" --no-overlap
-        drmq-mirror --from "drmq://$source" --topics "$t" --promote
+        drmq-mirror --from "drmq://$source" --topics "$t" --groups '!*' --promote
         has ".no_overlap and .skipped == $n"
         drmqctl schedules resume "$t"
         wait_until has ".skipped > $n and .fired == 1"

@@ -49,7 +49,7 @@ setup_file() {
         cluster_until 90 has_ended
         cluster_until 30 has_local moves 4200
         cluster_wait_healthy
-        drmq-snapshot create --to "$BATS_FILE_TMPDIR/online.tar" --brokers "$(cluster_address 1)"
+        drmq-snapshot create --own-shards --to "$BATS_FILE_TMPDIR/online.tar" --brokers "$(cluster_address 1)"
         keep after
         cluster_teardown
 }

@@ -193,7 +193,7 @@ interrupt_blocked() {
         start_drmqd_as target --set log.segment_size=1M --set log.max_bytes=4M
         for run in '143 -e' 0; do
                 read -r expected option <<<"$run"
-                drmq-mirror --from "drmq://$DRMQ_BROKERS" -b "unix:$(drmqd_dir target)/socket" --topics "$topic" \
+                drmq-mirror --from "drmq://$DRMQ_BROKERS" -b "unix:$(drmqd_dir target)/socket" --topics "$topic" --groups '!*' \
                         ${option:+"$option"} 2>"err" 3>&- &
                 worker=$!
                 workers+=("$worker")

@@ -55,7 +55,7 @@ export function MirrorsPage() {
         text={(m) => `${m.topic} ${m.source} ${m.state}`}
         rank={(m) => (mirrorProblem(m) ? Number.MAX_SAFE_INTEGER : (m.lag ?? -1))}
         entry={entry}
-        empty={<Empty icon="redo" title="No mirrored topics" command="drmq-mirror --from kafka1:9092 --topics 'orders*'" />}
+        empty={<Empty icon="redo" title="No mirrored topics" command="drmq-mirror --from kafka1:9092 --topics 'orders*' --groups '*'" />}
       />
     </>
   );
