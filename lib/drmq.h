@@ -14,7 +14,8 @@
  * Errors that every call may give: -EINVAL an argument that cannot be; -ENOMEM; -ETIMEDOUT not done
  * within the time limit (it may still be); -ENOTCONN nobody reachable; -EAGAIN no leader; -EPROTO
  * the peer does not speak DRMQ; -ECANCELED drmq_client_interrupt() was called; -EPERM not
- * permitted; -EDEADLK called from within a delivery or partition callback.
+ * permitted; -EDEADLK called from within a delivery or partition callback; -EOPNOTSUPP the cluster
+ * must be upgraded first.
  */
 
 #include <stdbool.h>
@@ -330,7 +331,7 @@ const char *drmq_producer_transactional_id(const drmq_producer *p);
 /* These four wait for the cluster, even on a non-blocking client. */
 
 /* Return: 0; -EBADFD a transaction is open, or its outcome is not known yet; -ESTALE the producer is fenced;
- * -EOPNOTSUPP or -EPERM the cluster is too old; -EINVAL the timeout or another setting is not allowed. */
+ * -EINVAL the timeout or another setting is not allowed. */
 int drmq_producer_begin(drmq_producer *p);
 /* Like drmq_ordered_commit(), but the offsets take effect only if the open transaction commits. */
 int drmq_producer_send_offsets(drmq_producer *p,
@@ -624,7 +625,7 @@ int drmq_member_fail(drmq_member *m,
                      const void *text,
                      size_t text_size);
 /* Like drmq_member_fail(), with a reason instead of an exit status. Its first DRMQ_FAILURE_TEXT_MAX bytes are
- * kept. @delay_usec: as for drmq_member_nack(). -EOPNOTSUPP: the cluster is too old, and nothing was done. */
+ * kept. @delay_usec: as for drmq_member_nack(). */
 int drmq_member_nack_with_reason(drmq_member *m,
                                  const struct drmq_lease *lease,
                                  bool reject,
@@ -645,7 +646,7 @@ int drmq_member_ack_with(drmq_member *m,
                          const struct drmq_outgoing *messages,
                          size_t n_messages);
 /* Acknowledges a job and stores its result for @keep_usec, both or neither; see drmq_member(3). Waits for the
- * response. Return: 0; -ESTALE the lease has ended; -EMSGSIZE; -EOPNOTSUPP the cluster is too old. */
+ * response. Return: 0; -ESTALE the lease has ended; -EMSGSIZE. */
 #define DRMQ_RESULT_MAX (1u << 20)
 int drmq_member_ack_with_result(drmq_member *m,
                                 const struct drmq_lease *lease,
@@ -1228,7 +1229,7 @@ struct drmq_token_limit {
         const char *topic; /* in a list, "" if the token has no limit */
         unsigned right;    /* DRMQ_RIGHT_READ or DRMQ_RIGHT_WRITE */
 };
-/* Like drmq_token_create(). @limit may be NULL. Return: 0; -EOPNOTSUPP the cluster is too old. */
+/* Like drmq_token_create(). @limit may be NULL. Return: 0. */
 int drmq_token_create_limited(drmq_client *c,
                               const char *user,
                               const char *label,
@@ -1557,7 +1558,7 @@ struct drmq_backlog {
         uint64_t n_due;           /* messages that are due and wait for a consumer */
         uint64_t n_retrying;      /* the delayed messages that are in a back-off */
         uint64_t oldest_due_usec; /* how long the oldest has been due */
-        bool is_known;            /* false if a shard did not respond, or its leader is too old */
+        bool is_known;            /* false if a shard did not respond */
 };
 /* Returns the backlogs of a survey, one for each group and topic, sorted by both. */
 int drmq_groups_survey_backlogs(const struct drmq_groups_survey *survey,
@@ -1647,7 +1648,7 @@ struct drmq_group_setting {
 /* Changes @n settings of a group, which need not exist. They hold on all partitions when it returns. @by:
  * DRMQ_GROUP_BY_ADMIN, or DRMQ_GROUP_BY_WORKER, which sets only the last four keys and leaves an
  * administrator's values as they are. @group may be "GROUP/TOPIC", for the settings of one queue.
- * Return: 0; -EINVAL; -EOPNOTSUPP or -EPERM a node is too old. */
+ * Return: 0; -EINVAL. */
 int drmq_group_alter(drmq_client *c,
                      const char *group,
                      enum drmq_group_source by,
@@ -1703,7 +1704,7 @@ struct drmq_job_cursor {
 
 #define DRMQ_JOBS_PAGE_MAX 1000u
 /* Lists up to @n_max jobs, and advances @cursor. Return: 1 there may be more; 0 this is the last page;
- * -ENOENT no such topic or group; -EBUSY the group is not a lease group; -EOPNOTSUPP a node is too old. */
+ * -ENOENT no such topic or group; -EBUSY the group is not a lease group. */
 int drmq_jobs_list(drmq_client *c,
                    const char *group,
                    const char *topic,
@@ -1771,7 +1772,7 @@ struct drmq_lease_info {
         uint64_t left_usec;
 };
 /* Lists a group's active leases by topic, partition and offset: the first @n_max (1 to 1024) of each
- * partition. Return: 0, also if there is no such group; -EOPNOTSUPP a node is too old to list leases. */
+ * partition. Return: 0, also if there is no such group. */
 int drmq_group_leases(drmq_client *c,
                       const char *group,
                       uint32_t n_max,
@@ -1820,8 +1821,7 @@ struct drmq_ordered_member {
 };
 
 /* All of these wait for the response. What they return is borrowed until the next call on the client,
- * except that drmq_ordered_offsets(), _commit() and _reject() leave it valid. They fail with
- * -EOPNOTSUPP or -EPERM if the cluster is too old. */
+ * except that drmq_ordered_offsets(), _commit() and _reject() leave it valid. */
 
 /* Joins, or replaces the topics of a member. The partitions in @ret may be used for the session timeout,
  * counted from the start of the call. @session_usec: 1 s to 12 h; 0: 10 s. Return: 0; -EBUSY a group
@@ -1890,8 +1890,7 @@ int drmq_ordered_reject(drmq_client *c,
                         struct drmq_ordered_partition *partition,
                         const struct drmq_ordered_rejection *rejection);
 /* Lists the members of @group, or of all ordered groups if it is NULL, by group and member. A group
- * without members is only its offsets: drmq_group_positions(). Return: 0, also if there are none or
- * the cluster is too old. */
+ * without members is only its offsets: drmq_group_positions(). Return: 0, also if there are none. */
 int drmq_ordered_members(drmq_client *c,
                          const char *group,
                          const struct drmq_ordered_member **ret,
@@ -2112,8 +2111,7 @@ int drmq_receipts_settle(drmq_client *c,
                          size_t n,
                          uint64_t delay_usec,
                          drmq_operation **ret);
-/* Nacks or rejects the messages with a reason, as drmq_member_nack_with_reason() does. A node that is too old
- * for reasons may still nack them; the result is then -EOPNOTSUPP. */
+/* Nacks or rejects the messages with a reason, as drmq_member_nack_with_reason() does. */
 int drmq_receipts_nack_with_reason(drmq_client *c,
                                    const struct drmq_receipt *receipts,
                                    size_t n,

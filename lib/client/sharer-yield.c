@@ -139,8 +139,8 @@ int sharer_yield(struct sharer *s) {
         if (now < s->yield.allowed_usec)
                 return -EAGAIN;
 
-        /* When a window closes, a new leader before version 0.5.0 takes back the leases that it does not know
-         * to have arrived, even those in progress. Extending them first, on the same connection, prevents that. */
+        /* When a window closes, a new leader may not know which leases have arrived. Extending them first, on the
+         * same connection, tells it. */
         LIST_FOREACH(&s->seats, t, struct seat, link)
                 if (call_is_pending(&t->call) || t->n_sent >= SHARER_SETTLES_MAX ||
                     heap_node_is_linked(&t->retry_timer.node))

@@ -3,7 +3,7 @@
 
 /* The result of a node's attempt to connect to an address: ConfigResponse.reach. */
 enum reach {
-        REACH_UNCHECKED, /* the node is too old */
+        REACH_UNCHECKED,
         REACH_CONNECTED,
         REACH_UNKNOWN_NAME,
         REACH_REFUSED,

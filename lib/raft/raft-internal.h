@@ -105,6 +105,7 @@ struct raft {
         usec_t notice_deadline_usec;
         enum raft_quiet quiet;
         bool is_reluctant;
+        bool is_barred;
         usec_t slow_since_usec; /* our disk is behind what is committed; USEC_INFINITY: it is not */
         uint64_t slow_index;
 

@@ -435,6 +435,9 @@ struct raft *raft_free(struct raft *r) {
 /* Thesis 4.2.2: who has no vote any more still stands while that is not committed: it may be the only
  * one whose log is long enough. Its own vote does not count. */
 bool raft_may_stand(const struct raft *r) {
+        if (r->is_barred)
+                return false;
+
         for (size_t i = 0; i < r->n_memberships; i++) {
                 const struct raft_member *k = membership_find(
                         r->memberships + i, r->config.node_id, r->config.incarnation);
@@ -460,6 +463,10 @@ static usec_t election_due(const struct raft *r) {
 
 void raft_set_reluctant(struct raft *r, bool is_reluctant) {
         r->is_reluctant = is_reluctant;
+}
+
+void raft_set_barred(struct raft *r, bool is_barred) {
+        r->is_barred = is_barred;
 }
 
 /* A member that does not stand: no campaign ends what it knows of a leader that went silent. */

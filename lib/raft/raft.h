@@ -153,6 +153,8 @@ enum raft_quiet {
 void raft_set_quiet(struct raft *r, enum raft_quiet quiet);
 /* A reluctant replica campaigns one election timeout late, so that another one wins if it can. */
 void raft_set_reluctant(struct raft *r, bool is_reluctant);
+/* A barred replica votes, but does not campaign, not even for a transfer of the leadership. */
+void raft_set_barred(struct raft *r, bool is_barred);
 
 /* All kinds but RAFT_APPEND. What is not for us, or of another group, or of a kind there is not, is
  * dropped. */

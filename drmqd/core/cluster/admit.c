@@ -3,14 +3,8 @@
 
 #include "raft/membership.h"
 
-#define NODES_MAX 128u
-
-static_assert(NODES_MAX + 2 * RAFT_VOTERS_MAX <= RAFT_MEMBERS_MAX,
+static_assert(ADMIT_NODES_MAX + 2 * RAFT_VOTERS_MAX <= RAFT_MEMBERS_MAX,
               "shard 0 has room for all nodes and for the former incarnations of its voters");
-
-unsigned admit_nodes_max(_unused_ const struct cluster *c) {
-        return NODES_MAX;
-}
 
 uint64_t admit_provisional_id(uint64_t incarnation) {
         return (uint64_t) NODE_ID_MAX + 1 + incarnation % NODE_ID_MAX;

@@ -6,7 +6,7 @@
 #include "state/cluster/cluster.h"
 
 /* The number of nodes that the cluster may have, not counting removed ones. */
-unsigned admit_nodes_max(const struct cluster *c);
+#define ADMIT_NODES_MAX 128u
 
 /* A new node without an ID presents this one, which no member can have, until it is given its own. */
 uint64_t admit_provisional_id(uint64_t incarnation);

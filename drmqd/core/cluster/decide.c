@@ -176,11 +176,11 @@ static enum drmq_error judge_room(struct decision *d, uint64_t id, const char *a
                         DRMQ_ERROR_TOO_MANY,
                         "The cluster has reached the limit of %u node IDs, including removed nodes",
                         CLUSTER_NODES_MAX);
-        if (c->nodes.n_nodes - count_nodes(c, NODE_REMOVED) >= admit_nodes_max(c))
+        if (c->nodes.n_nodes - count_nodes(c, NODE_REMOVED) >= ADMIT_NODES_MAX)
                 return refuse(d,
                               DRMQ_ERROR_TOO_MANY,
                               "The cluster has reached the limit of %u nodes",
-                              admit_nodes_max(c));
+                              ADMIT_NODES_MAX);
         return DRMQ_ERROR_NONE;
 }
 
@@ -1348,7 +1348,7 @@ static void decision_go(struct decision *d) {
         else
                 plan_one(d, &w);
         /* Also where it is so already: what is decided next stays, too. */
-        if (code == DRMQ_ERROR_NONE && !is_repeated && broker_logs_call(b, decision_call(d)))
+        if (code == DRMQ_ERROR_NONE && !is_repeated && decision_call(d) != 0)
                 state_write_call(&w, decision_call(d));
 
         p = proposal_new(ENTRY_ADMIN, 0);

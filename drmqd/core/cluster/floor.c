@@ -15,7 +15,7 @@ struct floor {
         struct io_timer retry; /* set while it proposes, and after a failure */
         bool is_proposing;
         bool has_failed;  /* or the entry waits for disk space */
-        bool has_waiting; /* floor_admits() has refused a shard */
+        bool has_waiting; /* a shard was refused or barred */
         bool has_news;    /* for such a shard */
 };
 
@@ -85,13 +85,30 @@ bool floor_is_imminent(const struct floor *f) {
                !f->has_failed;
 }
 
-void floor_settle(struct floor *f) {
+/* F5 */
+static void bar_elections(struct floor *f, bool bars) {
         const struct broker *b = f->broker;
 
+        for (size_t i = 0; i < b->n_shards; i++) {
+                struct shard *s = b->shards[i];
+
+                if (s->raft && s->number != SHARD_METADATA)
+                        raft_set_barred(s->raft, bars && !shard_is_alone(s));
+        }
+        f->has_waiting = f->has_waiting || bars;
+}
+
+void floor_settle(struct floor *f) {
+        const struct broker *b = f->broker;
+        const bool awaits = broker_awaits_floor(b);
+
+        if (awaits || f->has_waiting)
+                bar_elections(f, awaits);
         if (!f->has_waiting || !(f->has_news || broker_has_floor(b)))
                 return;
 
-        f->has_waiting = f->has_news = false;
+        f->has_waiting = awaits;
+        f->has_news = false;
         for (size_t i = 0; i < b->n_shards; i++)
                 shard_resume(b->shards[i]);
 }

@@ -9,6 +9,7 @@
  *  F2  No shard of a node is writable until that node has applied the entry.
  *  F3  Until then, the node rejects clients (broker_awaits_floor()), unless it is the only voter and cannot write.
  *  F4  Until then, the node's own files keep their formats, so that the older release can still open them.
+ *  F5  Until then, the node leaves the other shards to other leaders. Nodes of 0.10.0 can serve them at a lower level.
  */
 
 #include "drmqd/core/node/core.h"

@@ -882,7 +882,7 @@ void shard_start(struct shard *s) {
 }
 
 void shard_resume(struct shard *s) {
-        if (!s->is_ready && shard_is_established(s))
+        if (s->raft && !s->has_failed && !s->is_ready)
                 shard_act(s);
 }
 

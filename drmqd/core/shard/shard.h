@@ -357,7 +357,7 @@ void shard_set_retention(struct shard *s, const struct retention_limits *limits)
 void shard_prepare_stop(struct shard *s);
 /* Begins to campaign, or to wait for a leader. on_ready() follows once it leads. */
 void shard_start(struct shard *s);
-/* Calls may_be_ready() again, if it is due. */
+/* Call it if may_be_ready() may have another result, or after raft_set_barred(). */
 void shard_resume(struct shard *s);
 
 /* Whether jobs of it are under way that shard_free() would wait for long. */

@@ -29,10 +29,15 @@ struct fixture {
         struct address address;
 };
 
-/* F2 of cluster/floor.h */
+/* F2 and F5 of cluster/floor.h */
 static void assert_no_early_writes(const struct broker *b) {
-        for (size_t i = 0; b && !broker_has_floor(b) && i < b->n_shards; i++)
-                ASSERT_FALSE(shard_is_writable(b->shards[i]));
+        for (size_t i = 0; b && !broker_has_floor(b) && i < b->n_shards; i++) {
+                const struct shard *s = b->shards[i];
+
+                ASSERT_FALSE(shard_is_writable(s));
+                ASSERT_TRUE(s->number == SHARD_METADATA || shard_is_alone(s) ||
+                            raft_role(s->raft) == RAFT_FOLLOWER);
+        }
 }
 
 static void run(struct fixture *f, usec_t usec) {

@@ -351,7 +351,7 @@ static void store(struct request *r, const Drmq__Proto__GroupAlterRequest *q) {
                            GROUP_CONFIGS_MAX))
                 return;
 
-        if (broker_logs_call(r->broker, q->call))
+        if (q->call != 0)
                 state_write_call(&w, q->call);
         p = proposal_new(ENTRY_ADMIN, 0);
         a = new0(struct alteration, 1);

@@ -891,14 +891,6 @@ static bool leave_drop_orphans(struct request *r, Drmq__Proto__GroupLeaveRequest
         return true;
 }
 
-static enum group_leave leave_kind(const Drmq__Proto__GroupLeaveRequest *q) {
-        if (q->keeps_leases)
-                return LEAVE_DEPARTED;
-        if (q->is_unseen)
-                return LEAVE_UNSEEN;
-        return LEAVE_CLEAN;
-}
-
 void handle_group_leave(struct request *r) {
         _cleanup_(message_freep) Drmq__Proto__GroupLeaveRequest *q = NULL;
         struct group_call *call;
@@ -933,7 +925,9 @@ void handle_group_leave(struct request *r) {
                         continue;
                 if (q->keeps_leases)
                         leave_leases(s->coordinator, g, q->member);
-                group_write_leave(
-                        coordinator_write(s->coordinator), g->id, q->member, leave_kind(q));
+                group_write_leave(coordinator_write(s->coordinator),
+                                  g->id,
+                                  q->member,
+                                  q->keeps_leases ? LEAVE_DEPARTED : LEAVE_CLEAN);
         }
 }

@@ -642,7 +642,7 @@ void handle_group_change(struct request *r) {
                                    q->partition[i]->offset);
         if (q->change == DRMQ__PROTO__GROUP_CHANGE__GROUP_START)
                 (void) pauses_log(r->broker, s, q->group, ids, q->n_partition);
-        if (broker_logs_call(r->broker, q->call))
+        if (q->call != 0)
                 group_write_call(coordinator_write(c), q->call);
 }
 

@@ -229,7 +229,7 @@ static bool commit_add(struct request *r,
  * is nothing else. */
 static bool
 commit_check(struct request *r, const Drmq__Proto__PositionCommitRequest *q, struct commit *c) {
-        const uint64_t call = broker_logs_call(r->broker, q->call) ? q->call : 0;
+        const uint64_t call = q->call;
         const bool may_be_past_end = r->type == FRAME_ORDERED_COMMIT && q->past_end;
         const struct shard *asked = NULL;
         enum drmq_error error;

@@ -142,18 +142,6 @@ uint64_t stored_topic_id(const struct group_config *c) {
         return id;
 }
 
-const struct group_config *stored_first_topic(const struct state *s, const char *group) {
-        const struct group_config *c = config_from(s, group, TOPIC_PREFIX);
-
-        return c && stored_topic_id(c) > 0 ? c : NULL;
-}
-
-const struct group_config *stored_next_topic(const struct group_config *c) {
-        const struct group_config *next = config_of(map_next(&c->by_key));
-
-        return next && streq(next->group, c->group) && stored_topic_id(next) > 0 ? next : NULL;
-}
-
 static void topic_key(char ret[static GROUP_CONFIG_TEXT_MAX], uint64_t id) {
         (void) snprintf(ret, GROUP_CONFIG_TEXT_MAX, TOPIC_PREFIX "%" PRIu64, id);
 }

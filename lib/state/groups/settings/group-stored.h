@@ -50,9 +50,6 @@ void stored_forget_workers(struct state *s, const char *topic);
 
 /* Returns the partition id of a topic entry, or 0 for any other config. */
 uint64_t stored_topic_id(const struct group_config *c);
-/* These iterate over the topic entries of a group, and return NULL at the end. */
-const struct group_config *stored_first_topic(const struct state *s, const char *group);
-const struct group_config *stored_next_topic(const struct group_config *c);
 bool stored_has_topic(const struct state *s, const char *group, uint64_t id);
 void stored_write_topic(struct byte_writer *w, const char *group, uint64_t id, bool is_read);
 
