@@ -250,6 +250,7 @@ TEST(deleting_a_tiny_topic_uploads_nothing_of_the_stream_again) {
 
         prepare(&n);
         n.f.config.tiering.object_bytes = 1 << 20;
+        n.f.config.tiering.grace_usec = USEC_PER_SEC;
         start(&n);
         tiny[0] = tiered(&n, "first", 1, HOUR_MS);
         stream = tiered(&n, "stream", 2, HOUR_MS);
@@ -379,9 +380,43 @@ TEST(an_outage_or_another_owner_delays_uploads_and_is_reported) {
         end(&n);
 }
 
-TEST(a_purge_and_a_deletion_erase_objects_without_grace) {
+static void purge(struct node *n, uint64_t id, uint64_t offset) {
         Drmq__Proto__PurgeRequest q = DRMQ__PROTO__PURGE_REQUEST__INIT;
-        uint64_t id, deleted, offset = 10;
+
+        q.n_partition_id = q.n_offset = 1;
+        q.partition_id = &id;
+        q.offset = &offset;
+        call(n, FRAME_PURGE, &q);
+}
+
+TEST(the_objects_of_a_deleted_topic_get_the_grace_period) {
+        uint64_t id;
+        struct node n;
+
+        prepare(&n);
+        n.f.config.tiering.grace_usec = 100 * USEC_PER_SEC;
+        start(&n);
+        id = tiered(&n, "t", 1, HOUR_MS);
+        produce(&n, id, 'K', 5);
+        produce(&n, tiered(&n, "deleted", 1, HOUR_MS), 'D', 5);
+        flush(&n);
+
+        sim_bucket_set_outage(n.bucket, IO_BUCKET_TIMEOUT);
+        ASSERT_EQ(broker_client_delete(&n.c, "deleted"), DRMQ_ERROR_NONE);
+        run(&n, 5);
+        sim_bucket_set_outage(n.bucket, IO_BUCKET_OK);
+        cut_power(&n);
+        run(&n, 60);
+        ASSERT_TRUE(bucket_has(&n, 'D'));
+        ASSERT_FALSE(status_of(&n).is_erasing);
+        run(&n, 100);
+        ASSERT_FALSE(bucket_has(&n, 'D'));
+        ASSERT_EQ(count_messages(&n, id), 5);
+        end(&n);
+}
+
+TEST(a_purge_erases_objects_without_grace_also_if_a_deletion_follows) {
+        uint64_t id, deleted;
         struct node n;
 
         begin(&n);
@@ -392,15 +427,13 @@ TEST(a_purge_and_a_deletion_erase_objects_without_grace) {
         produce(&n, deleted, 'D', 40);
         flush(&n);
 
-        q.n_partition_id = q.n_offset = 1;
-        q.partition_id = &id;
-        q.offset = &offset;
-        call(&n, FRAME_PURGE, &q);
+        purge(&n, id, 10);
         run(&n, 20);
         ASSERT_FALSE(bucket_has(&n, 'P'));
         ASSERT_EQ(count_messages(&n, deleted), 40);
 
         sim_bucket_set_outage(n.bucket, IO_BUCKET_TIMEOUT);
+        purge(&n, deleted, 40);
         ASSERT_EQ(broker_client_delete(&n.c, "deleted"), DRMQ_ERROR_NONE);
         run(&n, 30);
         ASSERT_TRUE(status_of(&n).is_overdue);
@@ -430,7 +463,7 @@ TEST(a_flush_does_not_overtake_the_deletion_of_a_topic) {
         shard_of(&n)->is_dropping = false;
         ASSERT_OK(topics_reconcile(n.f.broker));
         flush(&n);
-        ASSERT_FALSE(bucket_has(&n, 'D'));
+        ASSERT_EQ(shard_of(&n)->state->cold.objects.n_nodes, 0);
         end(&n);
 }
 
@@ -575,15 +608,6 @@ static uint64_t lose_object(struct node *n, uint64_t offset, char key[static COL
         cold_object_key(key, &partition_of(n, id)->cold.extents[0]->object->name, 1);
         ASSERT_OK(io_bucket_delete(sim_bucket_io(n->bucket), key, &error));
         return id;
-}
-
-static void purge(struct node *n, uint64_t id, uint64_t offset) {
-        Drmq__Proto__PurgeRequest q = DRMQ__PROTO__PURGE_REQUEST__INIT;
-
-        q.n_partition_id = q.n_offset = 1;
-        q.partition_id = &id;
-        q.offset = &offset;
-        call(n, FRAME_PURGE, &q);
 }
 
 TEST(the_local_part_of_a_lost_object_is_kept_and_then_uploaded_again) {
@@ -1281,7 +1305,7 @@ TEST(objects_stay_until_every_shard_of_a_split_has_replaced_them) {
         end(&n);
 }
 
-TEST(a_move_keeps_the_grace_period_but_a_deletion_in_the_child_ends_it) {
+TEST(a_move_keeps_the_grace_period_but_a_purge_in_the_child_ends_it) {
         Drmq__Proto__TopicDeleteRequest q = DRMQ__PROTO__TOPIC_DELETE_REQUEST__INIT;
         struct node n;
         uint64_t stays, moves;
@@ -1298,6 +1322,7 @@ TEST(a_move_keeps_the_grace_period_but_a_deletion_in_the_child_ends_it) {
         ASSERT_FALSE(status_of(&n).is_erasing);
 
         cut_power(&n);
+        purge(&n, moves, 5);
         q.name = (char *[]){ (char *) "moves" };
         q.n_name = 1;
         call(&n, FRAME_TOPIC_DELETE, &q);
