@@ -187,9 +187,9 @@ is_silent() {
         start_unit drmq-mirror@m.service drmq-mirror "--config=$PWD/m.conf"
         cluster_until 20 drmqctl topics describe orders
         run -1 preinst 0.10.0
-        [[ $output == *'Mirror m does not say'*'"groups = none"'*m.conf* ]]
+        [[ $output == *'Mirror m does not say'*'"groups = !*"'*m.conf* ]]
 
-        echo 'groups = none' >>m.conf
+        echo 'groups = !*' >>m.conf
         is_silent
         kill "$other"
         wait "$other"
