@@ -434,7 +434,7 @@ groups:
           summary: >-
             Group {{ $labels.group }} has new dead letters from topic {{ $labels.topic }}.
           description: >-
-            Run "sudo drmqctl dlq show" for the reasons. Fix the consumer, then run "sudo drmqctl dlq redrive".
+            Run "sudo drmqctl dlq show" for the reasons. Fix the consumer, then run "sudo drmqctl dlq retry".
 
       - alert: DrmqGroupLostMessages
         expr: |-

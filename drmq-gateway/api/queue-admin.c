@@ -310,14 +310,25 @@ static int redrive(struct http_request *q, drmq_client *c) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
         json_auto_t *skipped = json_array();
         uint64_t limit = UINT64_MAX;
+        bool is_for_all = false;
         struct redrive d = {};
         int r;
 
-        if (http_query_allow(q, "") < 0 || http_json(q, "limit") < 0 ||
+        if (http_query_allow(q, "") < 0 || http_json(q, "limit all_groups") < 0 ||
+            http_json_bool(q, "all_groups", &is_for_all) < 0 ||
             http_json_uint(q, "limit", 1, UINT64_MAX, &limit) < 0)
                 return -EINVAL;
         r = find_letters(q, c, &t);
         if (r > 0 && t.n_left > 0) {
+                r = is_for_all ? 0 : redrive_check(c, &t);
+                if (r == -EBUSY)
+                        return http_fail(
+                                q,
+                                409,
+                                "%s. Retry the jobs for this group only (dead-letters/retry, or drmqctl dlq retry), or append them for every group (\"all_groups\": true, or --all-groups).",
+                                drmq_client_error(c));
+                if (r < 0)
+                        return r;
                 r = redrive_begin(&d, c, &t);
                 if (r >= 0)
                         r = redrive_some(&d, MIN(limit, t.n_left), deadline_usec, skipped);

@@ -5,6 +5,7 @@
 #include "api/queues.h"
 #include "base/text/parse.h"
 #include "cli/mirror-of.h"
+#include "dlq/deletion.h"
 #include "dlq/watch.h"
 #include "drmq-gateway/server/areas.h"
 #include "drmq-gateway/api/replicas.h"
@@ -213,9 +214,23 @@ static int create_topic(struct http_request *q, drmq_client *c) {
 }
 
 static int delete_topic(struct http_request *q, drmq_client *c) {
-        const int watched = dead_topic_is_watched(c, q->topic);
-        const int r = watched < 0 ? watched : drmq_topic_delete(c, q->topic);
+        _cleanup_(dead_names_done) struct dead_names letters = {};
+        const char *flag = http_query(q, "dead_letters") ?: "false";
+        int watched, r;
 
+        if (!streq(flag, "true") && !streq(flag, "false"))
+                return http_fail(q, 400, "The parameter \"dead_letters\" must be true or false.");
+        watched = dead_topic_is_watched(c, q->topic);
+        r = watched < 0 ? watched : dead_names_load(c, &letters);
+        if (r >= 0)
+                r = dead_names_delete_topic(
+                        c, &letters, q->topic, /* version= */ 0, streq(flag, "true"));
+        if (r == -ENOTEMPTY)
+                return http_fail(
+                        q,
+                        409,
+                        "%s. Retry or delete them first, or delete them with the topic (dead_letters=true, or drmqctl's --dead-letters).",
+                        drmq_client_error(c));
         if (r >= 0 && watched) {
                 const int k = dead_topic_watch(c, q->topic, /* with_existing= */ true);
 

@@ -20,7 +20,7 @@
 /* A run ends with a round that finds no difference. More than two are needed only if the cluster changes meanwhile. */
 #define ROUNDS_MAX 6u
 
-static bool arg_dry_run, arg_prune, arg_dev;
+static bool arg_dry_run, arg_prune, arg_dead_letters, arg_dev;
 
 static int is_conf(const struct dirent *e) {
         return fnmatch("*.conf", e->d_name, FNM_PERIOD) == 0;
@@ -121,7 +121,10 @@ static int run_round(struct view *v,
                      unsigned round,
                      struct output *o,
                      bool *ret_differs) {
-        _cleanup_(plan_done) struct plan p = { .view = v, .wanted = wanted, .prunes = arg_prune };
+        _cleanup_(plan_done) struct plan p = { .view = v,
+                                               .wanted = wanted,
+                                               .prunes = arg_prune,
+                                               .deletes_letters = arg_dead_letters };
         bool is_stale = false;
         int r = plan_read_cluster(&p);
 
@@ -234,6 +237,10 @@ static int export(_unused_ char **args, _unused_ size_t n_args, void *userdata) 
 static const struct verb_option apply_options[] = {
         { "dry-run", NULL, "only show the differences", .flag = &arg_dry_run },
         { "prune", NULL, "remove whatever the files do not list", .flag = &arg_prune },
+        { "dead-letters",
+          NULL,
+          "let --prune delete the dead letters of a topic that it deletes",
+          .flag = &arg_dead_letters },
         { "dev", NULL, "ignore what a single node for development cannot do", .flag = &arg_dev },
         { "yes", NULL, "allow changes that delete messages", .flag = &arg_yes },
         {},

@@ -6,6 +6,7 @@
 
 #include "api/denial.h"
 #include "base/alloc.h"
+#include "base/companions.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
 #include "base/text/topic-names.h"
@@ -22,6 +23,7 @@
 
 void plan_done(struct plan *p) {
         items_done(&p->present);
+        dead_names_done(&p->letters);
         mem_free(p->changes);
 }
 
@@ -74,7 +76,8 @@ static const char *find_danger(const struct plan *p, const struct change *c) {
         if (i->kind != KIND_TOPIC || !items_find(&p->present, KIND_TOPIC, i->name, KEY_SECTION))
                 return NULL;
         if (i->key == KEY_SECTION)
-                return "deletes the topic and its messages";
+                return p->deletes_letters ? "deletes the topic, its messages and its dead letters"
+                                          : "deletes the topic and its messages";
         if (item_def(i).if_lowered && after < before)
                 return item_def(i).if_lowered;
         if (item_def(i).needs_bucket && after == 0 && p->prunes)
@@ -219,6 +222,16 @@ static const char *find_acl_mistake(const struct drmq_acl *a) {
         return acl_mistake(a->principal, a->host, streq(a->resource, "topic") ? a->name : NULL);
 }
 
+static void check_deletion(struct plan *p, const struct item *t) {
+        drmq_client *c = p->view->client;
+        int r = p->letters.names ? 0 : dead_names_load(c, &p->letters);
+
+        if (r >= 0 && !p->deletes_letters)
+                r = dead_names_check(c, &p->letters, t->name);
+        if (r < 0)
+                p->error = plan_report(p, t, r);
+}
+
 static void check_change(struct plan *p, const struct change *c) {
         const struct item *i = c->item;
         const size_t n_section = strcspn(item_def(i).name ?: "", ".");
@@ -241,6 +254,8 @@ static void check_change(struct plan *p, const struct change *c) {
                 reject(p, i, "%s", find_acl_mistake(&i->acl));
         else if (i->kind == KIND_ACL && c->wanted)
                 warn_if_mistaken(&i->acl);
+        if (c->phase == PHASE_DELETE)
+                check_deletion(p, i);
         if (i->key == KEY_PASSWORD && user_is_outside(i->name))
                 reject(p, i, "A user of the identity provider cannot have a password");
         /* The nodes may be about to join, so this is no error of the file. */
@@ -277,10 +292,19 @@ static void check_admins(struct plan *p) {
                        lost->name);
 }
 
+/* Rights on a topic reach its dead-letter topic only if that is created after it. */
+static unsigned companion_depth(const struct item *i) {
+        unsigned depth = 0;
+
+        for (const char *name = i->name; i->kind == KIND_TOPIC && (name = companion_origin(name));)
+                depth++;
+        return depth;
+}
+
 static int change_compare(const void *a, const void *b) {
         const struct change *x = a, *y = b;
 
-        return CMP(x->phase, y->phase) ?: item_compare(x->item, &y->item->node);
+        return CMP(x->phase, y->phase) ?: CMP(x->item->kind, y->item->kind) ?: CMP(companion_depth(x->item), companion_depth(y->item)) ?: item_compare(x->item, &y->item->node);
 }
 
 int plan_make(struct plan *p) {

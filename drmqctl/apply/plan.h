@@ -3,6 +3,7 @@
 
 /* The changes that make a cluster match its files. The functions that return a negative errno have logged it. */
 
+#include "dlq/deletion.h"
 #include "drmqctl/apply/items.h"
 #include "drmqctl/view.h"
 
@@ -31,9 +32,10 @@ struct change {
 struct plan {
         struct view *view;
         const struct items *wanted; /* NULL for an export */
-        bool prunes;
+        bool prunes, deletes_letters;
 
         struct items present;
+        struct dead_names letters; /* if the plan deletes a topic */
         const char *caller;
         bool is_admin;
         bool is_trial; /* the requests change nothing */

@@ -8,6 +8,7 @@
 #include "api/queues.h"
 #include "api/schedule-overlap.h"
 #include "base/alloc.h"
+#include "base/logging.h"
 #include "base/text/job-result.h"
 #include "cli/connect.h"
 #include "drmqctl/apply/plan.h"
@@ -94,7 +95,8 @@ static int send_topic(const struct plan *p, const struct change *c, size_t n) {
                                 (struct drmq_topic_setting){ c[k].item->key - KEY_TOPIC_SETTING,
                                                              new_number(c + k) };
         if (t->key == KEY_SECTION && !c->wanted)
-                return client_topic_delete(client, t->name, version);
+                return dead_names_delete_topic(
+                        client, &p->letters, t->name, version, p->deletes_letters || p->is_trial);
         if (t->key == KEY_SECTION)
                 r = client_topics_create(
                         client,
@@ -208,6 +210,12 @@ static bool is_same_request(const struct change *first, const struct change *c) 
 }
 
 int plan_report(const struct plan *p, const struct item *i, int error) {
+        if (error == -ENOTEMPTY)
+                return log_error_errno(
+                        error,
+                        "--prune: Cannot delete topic %s. %s. Retry or delete them first, or add --dead-letters",
+                        i->name,
+                        drmq_client_error(p->view->client));
         return connect_error(p->view->client,
                              error,
                              "%s: Cannot change %s %s",

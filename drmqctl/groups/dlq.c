@@ -14,7 +14,6 @@
 #include "base/alloc.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
-#include "cli/compacted.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/rate.h"
@@ -29,11 +28,10 @@
 #include "drmqctl/view.h"
 
 static double arg_rate;
+static bool arg_all_groups;
 
 /* Rows that are shown together. */
 #define SHOW_ROWS 1000u
-/* The warning of a redrive names this many groups, and counts the rest. */
-#define OTHER_GROUPS_NAMED_MAX 10u
 /* A redrive names this many of the letters that it skips. */
 #define SKIPPED_NAMED_MAX 20u
 
@@ -598,69 +596,6 @@ static int redrive_all(struct redrive *d, const struct view *v, struct progress 
         return 0;
 }
 
-struct other_groups {
-        char text[OTHER_GROUPS_NAMED_MAX * (TOPIC_NAME_MAX + sizeof(" (standalone), "))];
-        char last[TOPIC_NAME_MAX + 1];
-        size_t n;
-};
-
-/* The broker lists a group once for each partition, in order. */
-static void other_groups_add(struct other_groups *o, const char *group, const char *suffix) {
-        size_t at = strlen(o->text);
-
-        if (streq(group, o->last))
-                return;
-        (void) snprintf(o->last, sizeof(o->last), "%s", group);
-        if (o->n++ < OTHER_GROUPS_NAMED_MAX)
-                (void) snprintf(o->text + at,
-                                sizeof(o->text) - at,
-                                "%s%s%s",
-                                at > 0 ? ", " : "",
-                                o->last,
-                                suffix);
-}
-
-/* Redriven messages are new messages in the topic, so every reader gets them. Return: 0; negative errno, logged. */
-static int warn_of_other_groups(drmq_client *c, const struct dead_topic *t) {
-        const struct drmq_group_position *positions;
-        const struct drmq_group_info *groups;
-        struct other_groups others = {};
-        char more[40] = "";
-        size_t n;
-        int r;
-
-        r = drmq_groups(c, /* group= */ NULL, /* with_members= */ false, &groups, &n);
-        if (r < 0)
-                return connect_error(c, r, "Cannot list the groups that read %s", t->topic);
-        for (size_t i = 0; i < n; i++)
-                if (streq(groups[i].topic, t->topic) && !streq(groups[i].group, t->group))
-                        other_groups_add(&others, groups[i].group, "");
-
-        r = drmq_group_positions(c, /* group= */ NULL, &positions, &n);
-        if (r < 0)
-                return connect_error(c, r, "Cannot list the groups that read %s", t->topic);
-        others.last[0] = '\0';
-        for (size_t i = 0; i < n; i++)
-                if (streq(positions[i].topic, t->topic) && !streq(positions[i].group, t->group))
-                        other_groups_add(&others, positions[i].group, " (standalone)");
-
-        if (others.n > OTHER_GROUPS_NAMED_MAX)
-                (void) snprintf(
-                        more, sizeof(more), " and %zu more", others.n - OTHER_GROUPS_NAMED_MAX);
-        if (others.n > 0)
-                log_warning(
-                        "Other groups that read %s also receive the redriven messages, even if they had already finished them: %s%s",
-                        t->topic,
-                        others.text,
-                        more);
-        if (others.n > 0)
-                log_notice("To send dead letters to group %s only, use: drmqctl dlq retry %s %s",
-                           t->group,
-                           t->group,
-                           t->topic);
-        return 0;
-}
-
 static int dlq_redrive(char **args, size_t n_args, void *userdata) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
         const struct view *v = userdata;
@@ -676,13 +611,17 @@ static int dlq_redrive(char **args, size_t n_args, void *userdata) {
         if (r < 0 || t.n_left == 0)
                 return r;
 
-        r = warn_of_other_groups(v->client, &t);
-        if (r < 0)
-                return r;
-        if (topic_is_compacted(v->client, t.topic) > 0)
-                log_warning(
-                        "Topic %s is compacted, so a redriven message replaces any newer value of its key",
+        r = arg_all_groups ? 0 : redrive_check(v->client, &t);
+        if (r == -EBUSY)
+                return log_error_errno(
+                        r,
+                        "Cannot redrive to %s. %s. Use 'drmqctl dlq retry %s %s' to queue the jobs for this group only, or --all-groups to append them for every group",
+                        t.topic,
+                        drmq_client_error(v->client),
+                        t.group,
                         t.topic);
+        if (r < 0)
+                return connect_error(v->client, r, "Cannot describe %s", t.topic);
 
         progress_init(&progress, PROGRESS_ON_TERMINAL, "messages", t.n_left);
         r = redrive_begin(&d, v->client, &t);
@@ -753,6 +692,10 @@ static int parse_rate(const struct options *o, _unused_ int key, const char *val
 
 static const struct verb_option redrive_options[] = {
         { "rate", "N[/s|/min|/h]", "maximum message rate", .parse = parse_rate },
+        { "all-groups",
+          NULL,
+          "allow other groups, and a compacted topic",
+          .flag = &arg_all_groups },
         {},
 };
 
@@ -779,13 +722,12 @@ const struct verb dlq_verbs[] = {
           .option_at = dlq_filter_option_at },
         { "dlq redrive",
           "GROUP TOPIC",
-          "resend each dead letter to its topic once; every group that "
-          "reads the topic receives it again",
+          "append each dead letter to its topic once, as a new message",
           dlq_redrive,
           .example = "dlq redrive billing orders --rate 100/s",
-          .details = "The dead letters are appended to TOPIC as new messages. Other groups that "
-                     "had already finished these messages therefore process them a second time. "
-                     "The command names those groups on stderr. dlq retry sends to one group only.",
+          .details = "Groups that had already finished these messages process them a second time, "
+                     "and in a compacted topic they replace newer values. Both need --all-groups. "
+                     "dlq retry sends to one group only.",
           .options = redrive_options },
         { "dlq purge",
           "GROUP TOPIC",

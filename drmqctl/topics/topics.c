@@ -22,6 +22,7 @@
 #include "cli/setting-option.h"
 #include "cli/topic-list.h"
 #include "cli/where.h"
+#include "dlq/deletion.h"
 #include "dlq/letters.h"
 #include "dlq/watch.h"
 #include "drmqctl/topics/replica-change.h"
@@ -30,7 +31,7 @@
 #include "drmqctl/topics/topic-settings.h"
 #include "drmqctl/view.h"
 
-static bool arg_all, arg_if_not_exists, arg_is_rack_aware, arg_has_partition;
+static bool arg_all, arg_dead_letters, arg_if_not_exists, arg_is_rack_aware, arg_has_partition;
 static const char *arg_before, *arg_group, *arg_with;
 static uint32_t arg_n_partitions, arg_n_replicas, arg_partition;
 static struct topic_settings arg_settings;
@@ -711,12 +712,22 @@ static int topics_purge(char **args, size_t n_args, void *userdata) {
 }
 
 /* A dead-letter topic that on_dead reads comes back empty, unless its queue is among the topics to delete. */
-static int delete_topic(drmq_client *c, const char *name, char **all, size_t n_all) {
+static int delete_topic(drmq_client *c,
+                        const struct dead_names *letters,
+                        const char *name,
+                        char **all,
+                        size_t n_all) {
         char group[TOPIC_NAME_MAX + 1];
         const int watched = dead_topic_is_watched(c, name);
-        int r = watched < 0 ? watched : drmq_topic_delete(c, name);
+        int r = watched < 0 ? watched
+                            : dead_names_delete_topic(
+                                      c, letters, name, /* version= */ 0, arg_dead_letters);
 
-        if (r < 0)
+        if (r == -ENOTEMPTY)
+                log_error("Cannot delete %s. %s. Retry or delete them first, or add --dead-letters",
+                          name,
+                          drmq_client_error(c));
+        else if (r < 0)
                 (void) connect_error(c, r, "Cannot delete %s", name);
         if (r < 0 || !watched)
                 return r;
@@ -735,7 +746,24 @@ static int delete_topic(drmq_client *c, const char *name, char **all, size_t n_a
         return r == -ENOENT ? 0 : MIN(r, 0);
 }
 
+/* Dead-letter topics go first, so that naming one together with its topic needs no --dead-letters. */
+static void put_letters_first(char **names, size_t n) {
+        char group[TOPIC_NAME_MAX + 1];
+
+        for (size_t i = 0, n_first = 0; i < n; i++) {
+                char *name = names[i];
+
+                if (!dead_letter_split(name, group))
+                        continue;
+                memmove((void *) (names + n_first + 1),
+                        (void *) (names + n_first),
+                        (i - n_first) * sizeof(*names));
+                names[n_first++] = name;
+        }
+}
+
 static int topics_delete(char **args, size_t n_args, void *userdata) {
+        _cleanup_(dead_names_done) struct dead_names letters = {};
         const struct view *v = userdata;
         struct tally t = { 0 };
 
@@ -744,7 +772,10 @@ static int topics_delete(char **args, size_t n_args, void *userdata) {
                 return EXIT_USAGE;
         }
 
+        put_letters_first(args, n_args);
         for (size_t i = 0; i < n_args; i++) {
+                int r;
+
                 if (interrupt_count() > 0) {
                         log_error("Interrupted: topic %s was not deleted", args[i]);
                         tally_add(&t, -ECANCELED);
@@ -752,12 +783,19 @@ static int topics_delete(char **args, size_t n_args, void *userdata) {
                 }
                 if (tally_skips(&t, args[i], "deleted"))
                         continue;
-                if (!arg_yes && !view_ask("Delete topic %s and all of its messages?", args[i])) {
+                if (!arg_yes && !view_ask("Delete topic %s and all of its messages%s?",
+                                          args[i],
+                                          arg_dead_letters ? " and dead letters" : "")) {
                         log_error("Topic %s was not deleted", args[i]);
                         tally_add(&t, -ECANCELED);
                         continue;
                 }
-                tally_add(&t, delete_topic(v->client, args[i], args, n_args));
+                r = letters.names ? 0 : dead_names_load(v->client, &letters);
+                if (r < 0) {
+                        dead_names_done(&letters);
+                        (void) connect_error(v->client, r, "Cannot delete %s", args[i]);
+                }
+                tally_add(&t, r < 0 ? r : delete_topic(v->client, &letters, args[i], args, n_args));
         }
         return tally_status(&t, "deleted");
 }
@@ -848,6 +886,12 @@ static const struct verb_option purge_options[] = {
         {},
 };
 
+static const struct verb_option delete_options[] = {
+        { "dead-letters", NULL, "also delete the dead letters", .flag = &arg_dead_letters },
+        OPTION_YES,
+        {},
+};
+
 static const struct verb_option list_options[] = {
         { "all", NULL, "include results and steps in a table", .flag = &arg_all },
         {},
@@ -900,6 +944,6 @@ const struct verb topics_verbs[] = {
           .example = "topics delete orders",
           .details = "Asks for confirmation on a terminal, and otherwise needs --yes.",
           .completes = "TOPIC...",
-          .options = yes_options },
+          .options = delete_options },
         {},
 };

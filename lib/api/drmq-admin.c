@@ -293,30 +293,39 @@ static int on_deleted(int r, const ProtobufCMessage *answer, void *userdata) {
         return r < 0 ? r : rs->first;
 }
 
-int client_topic_delete(drmq_client *c, const char *name, uint64_t version) {
+int client_topics_delete(
+        drmq_client *c, const char *const *names, size_t n, uint64_t version, bool checks_letters) {
         Drmq__Proto__TopicDeleteRequest m = DRMQ__PROTO__TOPIC_DELETE_REQUEST__INIT;
-        size_t repeated;
+        _cleanup_(mem_freep) size_t *repeated = new (size_t, n);
+        _cleanup_(mem_freep) int *results = new0(int, n);
         struct results rs = {
                 .client = c,
-                .names = &name,
-                .n = 1,
+                .names = names,
+                .n = n,
+                .results = results,
                 .repetition = DRMQ_ERROR_UNKNOWN_TOPIC,
-                .repeated = &repeated,
+                .repeated = repeated,
         };
-        char *names[] = { (char *) name };
         int r;
 
         assert_return(c, -EINVAL);
 
         client_forget(c);
-        r = client_check_topic_name(c, name);
+        r = repeated && results ? client_check_topic_name(c, names[0]) : client_no_memory(c);
         if (r < 0)
                 return r;
-        m.name = names;
+        m.name = (char **) names;
+        m.n_name = n;
         m.version = &version;
-        m.n_name = m.n_version = 1;
+        m.n_version = 1;
+        m.checks_dead_letters = checks_letters;
         m.call = client_new_call(c);
-        return client_call(c, FRAME_TOPIC_DELETE, &m, on_deleted, &rs);
+        r = client_call(c, FRAME_TOPIC_DELETE, &m, on_deleted, &rs);
+        return r == -ENOENT && rs.first == r ? results[0] : r;
+}
+
+int client_topic_delete(drmq_client *c, const char *name, uint64_t version) {
+        return client_topics_delete(c, &name, 1, version, /* checks_letters= */ false);
 }
 
 _public_ int drmq_topic_delete(drmq_client *c, const char *name) {
@@ -518,6 +527,8 @@ struct run {
         size_t n;
         struct drmq_partition_info *partitions; /* what is to be filled in */
         struct drmq_offset_info *offsets;
+        reader_visitor_t each_reader; /* may be NULL */
+        void *userdata;
 };
 
 static void run_done(struct run *run) {
@@ -582,12 +593,24 @@ static int on_described(int r, const ProtobufCMessage *answer, void *userdata) {
                 if (s->partition_id != p->id)
                         return client_no_sense(run->client);
                 client_take_partition(run->client, s, p);
+                if (run->each_reader && !s->has_readers) {
+                        client_say(run->client,
+                                   "its groups are not known at the moment; try again");
+                        return -EAGAIN;
+                }
+                for (size_t k = 0; run->each_reader && k < s->n_reader; k++)
+                        run->each_reader(s->reader[k], run->userdata);
+                if (run->each_reader && s->n_hidden_readers > 0)
+                        run->each_reader(/* group= */ NULL, run->userdata);
         }
         return 0;
 }
 
-_public_ int
-drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topic_info **ret) {
+int client_topic_describe(drmq_client *c,
+                          const char *name,
+                          reader_visitor_t each_reader,
+                          void *userdata,
+                          const struct drmq_topic_info **ret) {
         Drmq__Proto__PartitionRequest m = DRMQ__PROTO__PARTITION_REQUEST__INIT;
         _cleanup_(run_done) struct run run = { 0 };
         _cleanup_(mem_freep) uint64_t *ids = NULL;
@@ -605,6 +628,9 @@ drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topic_in
         if (r < 0)
                 return r;
         run.partitions = (void *) topic->partitions; /* ours, kept above */
+        run.each_reader = each_reader;
+        run.userdata = userdata;
+        m.readers = each_reader != NULL;
 
         ids = new (uint64_t, topic->n_partitions);
         if (!ids)
@@ -621,6 +647,11 @@ drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topic_in
 
         *ret = topic;
         return 0;
+}
+
+_public_ int
+drmq_topic_describe(drmq_client *c, const char *name, const struct drmq_topic_info **ret) {
+        return client_topic_describe(c, name, /* each_reader= */ NULL, /* userdata= */ NULL, ret);
 }
 
 static int on_offsets(int r, const ProtobufCMessage *answer, void *userdata) {

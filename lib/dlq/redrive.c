@@ -6,6 +6,7 @@
 
 #include "api/jobs/results.h"
 #include "api/send-id.h"
+#include "api/topics.h"
 #include "base/alloc.h"
 
 /* Letters are prefetched while the current one is sent. */
@@ -18,6 +19,57 @@
  * second redrive may hold the rest and be waiting too. */
 #define SKIPPED_WAIT_USEC (5 * USEC_PER_SEC)
 #define POLL_USEC (500 * USEC_PER_MSEC)
+
+struct other_groups {
+        const char *own;
+        char text[TOPIC_NAME_MAX + sizeof(", ,")]; /* each name is between ", " and "," */
+        bool has_unnamed;
+};
+
+static void add_other_group(const char *group, void *userdata) {
+        struct other_groups *o = userdata;
+        const size_t at = MAX(strlen(o->text), (size_t) 1) - 1;
+        char item[sizeof(o->text)];
+
+        (void) snprintf(item, sizeof(item), ", %s,", group ?: "");
+        if (group && (streq(group, o->own) || strstr(o->text, item)))
+                return;
+        if (!group || at + strlen(item) >= sizeof(o->text))
+                o->has_unnamed = true;
+        else
+                memcpy(o->text + at, item, strlen(item) + 1);
+}
+
+int redrive_check(drmq_client *c, const struct dead_topic *letters) {
+        struct other_groups others = { .own = letters->group };
+        uint64_t settings[DRMQ_SETTINGS_MAX];
+        const struct drmq_topic_info *info;
+        int r;
+
+        r = client_topic_describe(c, letters->topic, add_other_group, &others, &info);
+        if (r >= 0)
+                r = drmq_topic_settings(c, letters->topic, settings);
+        if (r < 0)
+                return r == -ENOENT ? 0 : r;
+        if (settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT)
+                client_say(
+                        c,
+                        "The topic is compacted, so a redriven message would replace any newer value of its key");
+        else if (others.text[0])
+                client_say(
+                        c,
+                        "Other groups would receive the messages again, even if they have finished them: %.*s%s",
+                        (int) (strlen(others.text) - strlen(", ,")),
+                        others.text + strlen(", "),
+                        others.has_unnamed ? " and more" : "");
+        else if (others.has_unnamed)
+                client_say(
+                        c,
+                        "Groups that you may not see would receive the messages again, even if they have finished them");
+        else
+                return 0;
+        return -EBUSY;
+}
 
 int redrive_begin(struct redrive *d, drmq_client *c, struct dead_topic *letters) {
         int r;

@@ -132,7 +132,7 @@ ROWS: dict[str, str | Callable[[Node], None]] = {
     "finishing jobs": f"drmq-recv jobs -g workers -n {KEYS // 3}",
     "dlq list, errors, show": "drmqctl dlq list; drmqctl dlq errors workers failing; drmqctl dlq show workers failing",
     "dlq retry, delete": "drmqctl dlq retry workers failing 3; drmqctl dlq delete workers failing 4 --yes",
-    "dlq redrive": "drmqctl dlq redrive workers failing",
+    "dlq redrive": "drmqctl dlq redrive workers failing --all-groups",
     "dlq purge": "drmqctl dlq purge workers failing --yes",
     "schedules": "drmqctl schedules add s jobs --every 1h --value x; drmqctl schedules run s; "
                  "drmqctl schedules list; drmqctl schedules remove s",

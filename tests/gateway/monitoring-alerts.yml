@@ -718,7 +718,7 @@ tests:
               summary: >-
                 Group billing has new dead letters from topic orders.
               description: >-
-                Run "sudo drmqctl dlq show" for the reasons. Fix the consumer, then run "sudo drmqctl dlq redrive".
+                Run "sudo drmqctl dlq show" for the reasons. Fix the consumer, then run "sudo drmqctl dlq retry".
 
   - name: DrmqGroupLostMessages
     interval: 1m

@@ -19,11 +19,21 @@ teardown_file() { stop_gateway && stop_drmqd; }
         drmq-send t -K : keyless k:a k:b
         drmq-recv t -g g --ordered -e --exec 'exit 100'
         drmqctl topics alter t --cleanup compact
-        http POST $letters/redrive -d '{"limit":1}'
+        http POST $letters/redrive
+        problem 409 'compacted.*dead-letters/retry.*all_groups'
+        http POST $letters/redrive -d '{"limit":1,"all_groups":true}'
         replies 200 '.redriven == 1 and .skipped == 1 and .remaining == 2'
         replies 200 '.skipped_letters[0] | .partition == 0 and .offset == 0 and (.detail | test("requires a key"))'
         http GET $letters
         replies 200 '.total == 2 and [.dead_letters[].value] == ["keyless", "b"]'
-        http POST $letters/redrive
+        http POST $letters/redrive -d '{"all_groups":true}'
         replies 200 '.redriven == 1 and .skipped == 1 and .remaining == 1'
+
+        http DELETE /topics/t
+        problem 409 'Group g has 1 dead letter of topic t.*dead_letters=true'
+        http DELETE '/topics/t?dead_letters=yes'
+        problem 400
+        http DELETE '/topics/t?dead_letters=true'
+        replies 204
+        prints_nothing drmqctl topics list --json
 }

@@ -174,6 +174,17 @@ all_of() {
         timeout 30 drmq-recv "$1" -e "${@:2}"
 }
 
+# Deletes a topic as a Kafka client does, which keeps its dead letters.
+kafka_delete_topic() { # TOPIC [SOCKET]
+        # shellcheck disable=SC2016 # Perl's variables
+        timeout 30 perl -MIO::Socket::UNIX -e '
+                my $socket = IO::Socket::UNIX->new(Peer => $ARGV[1] =~ s/^unix://r) or die "Cannot connect: $!\n";
+                print $socket pack "N/a*", pack "n n N n/a* N n/a* N", 20, 1, 1, "test", 1, $ARGV[0], 30000;
+                read $socket, my $size, 4;
+                read $socket, my $response, unpack "N", $size;
+                $response =~ /\0\0\z/ or die "The topic was not deleted\n";' "$1" "${2:-$DRMQ_BROKERS}"
+}
+
 # Of a report on stdin, and of drmqd(8): a line for each metric, with its type and its labels.
 metric_families() {
         perl -ne '

@@ -268,6 +268,6 @@ def cleaned(node, topic, n):
 @way_out(is_group=True, fields=ALL[:3])
 def redrive(node, topic, n):
     reject_all(node, topic, n, "redrive")
-    node.run("drmqctl", "dlq", "redrive", "redrive", topic)
+    node.run("drmqctl", "dlq", "redrive", "redrive", topic, "--all-groups")
     node.run("drmqctl", "groups", "resume", "redrive")
     return recv(node, topic, "-e", "-g", "redrive")

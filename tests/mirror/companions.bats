@@ -123,12 +123,12 @@ is_listed() { drmqctl topics list --table | grep -qF "$1 "; }
                 found[$row]+=" $(answer has_topic "$name" -b "$standby") $(answer matches "${pattern/QUEUE/copy}")"
                 found[$row]+=" $(answer grep -F "$name]" exported)"
         done
-        drmqctl topics delete jobs --yes
+        kafka_delete_topic jobs
         for row in $rows; do
                 diff <(echo "${expected[$row]}") <(echo "${found[$row]} $(answer has_topic "${names[$row]}")")
         done
         # The steps of a mirror are deleted with it.
-        drmqctl topics delete jobs --yes -b "$standby"
+        kafka_delete_topic jobs "$standby"
         [ "$(topics -b "$standby")" = dlq.g.jobs ]
 }
 

@@ -62,7 +62,7 @@ has_its_state() { # TOPIC
         fill
         drmqctl groups alter workers --lease 1min
         drmq-snapshot rotate backups
-        drmqctl topics delete jobs --yes
+        kafka_delete_topic jobs
         drmqctl groups alter workers --lease 2min
         drmq-send other kept
         newest=$(drmq-snapshot rotate backups --json | jq -r .archive)
@@ -164,7 +164,7 @@ has_its_state() { # TOPIC
         start_drmqd
         fill
         drmq-snapshot create --to backup.tar.zst
-        drmqctl topics delete jobs --yes
+        drmqctl topics delete jobs --yes --dead-letters
         restore jobs backup.tar.zst --as copy
         expect 0
         has_its_state copy

@@ -89,7 +89,7 @@ operate() { # OPERATION
                 ;;
         retry) on_job dead drmqctl dlq retry "$group" "$queue" ;;
         discard) on_job dead drmqctl dlq delete "$group" "$queue" ;;
-        redrive) on_job dead bash -c "drmqctl dlq redrive $group $queue" ;;
+        redrive) on_job dead bash -c "drmqctl dlq redrive $group $queue --all-groups" ;;
         pause | resume) a drmqctl groups "$1" "$group" "$queue" ;;
         reset) a drmqctl groups reset "$group" "$topic" --to "-$n" --yes ;;
         alter)

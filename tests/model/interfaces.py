@@ -225,7 +225,7 @@ class Http(Interface):
         return sum(row["result"] == "retried" for row in self.in_group(user, queue, "dead-letters/retry")["results"])
 
     def redrive(self, user: str, queue: Queue) -> int | None:
-        return int(self.in_group(user, queue, "dead-letters/redrive")["redriven"])
+        return int(self.in_group(user, queue, "dead-letters/redrive", {"all_groups": True})["redriven"])
 
     def pause(self, user: str, queue: Queue, verb: str) -> None:
         self.in_group(user, queue, verb)
@@ -238,7 +238,7 @@ class Http(Interface):
         self.call(user, "POST", f"/topics/{queue}", {"num_partitions": queue.partitions, "cleanup": cleanup} | group)
 
     def delete(self, user: str, queue: Queue) -> None:
-        self.call(user, "DELETE", f"/topics/{queue}")
+        self.call(user, "DELETE", f"/topics/{queue}?dead_letters=true")
 
 
 def result_for(queue: Queue, rows: list[dict[str, Any]]) -> str:
@@ -413,7 +413,7 @@ class Tools(Interface):
         return sum(row["result"] == "retried" for row in rows)
 
     def redrive(self, user: str, queue: Queue) -> None:
-        done = self.cluster.tool(user, "drmqctl", "dlq", "redrive", queue.group, queue)
+        done = self.cluster.tool(user, "drmqctl", "dlq", "redrive", queue.group, queue, "--all-groups")
         require(done.returncode == 0 or "unfinished" in done.stderr, f"dlq redrive: {done.stderr}")
 
     def purge_letters(self, user: str, queue: Queue) -> None:
@@ -430,7 +430,7 @@ class Tools(Interface):
                   *["--group", queue.group] * queue.is_declared)
 
     def delete(self, user: str, queue: Queue) -> None:
-        self.call(user, "drmqctl", "topics", "delete", queue, "--yes")
+        self.call(user, "drmqctl", "topics", "delete", queue, "--yes", "--dead-letters")
 
     def add_partition(self, user: str, queue: Queue) -> None:
         self.call(user, "drmqctl", "topics", "alter", queue, "--partitions", queue.partitions + 1)

@@ -264,7 +264,7 @@ class Machine(RuleBasedStateMachine):
             for queue in self.queues:
                 for name in queue.name, f"dlq.{queue.group}.{queue}":
                     with contextlib.suppress(Rejected):
-                        self.http.call(ADMIN, "DELETE", f"/topics/{name}")
+                        self.http.call(ADMIN, "DELETE", f"/topics/{name}?dead_letters=true")
 
     def finish(self) -> None:
         """Works off every job that is left, and then checks how each job has ended."""
@@ -996,9 +996,8 @@ class Machine(RuleBasedStateMachine):
     @step(q=queues)
     def delete_and_create(self, q: int) -> None:
         old = self.queues[q]
-        if old.deaths:  # they would stay, under positions that no job has
+        if old.deaths and self.creator == "sqs":  # they would stay, under positions that no job has
             self.do("tools", "purge_letters", ADMIN, old)
-            self.after_purge(old)
         self.do(self.creator, "delete", ADMIN, old)
         self.batches = [sent for sent in self.batches if sent[1] is not old]
         self.queues[q] = old.recreate()

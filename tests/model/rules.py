@@ -451,7 +451,7 @@ class Queue:
         for batch in self.batches:
             batch.advance()
         return Queue(self.name, self.group, self.partitions, self.tries, self.per_key, self.is_fair,
-                     self.operators_concurrency, shares_ids=self.shares_ids, n_reported=self.n_reported and 0)
+                     self.operators_concurrency, shares_ids=self.shares_ids)
 
     # What a user sees
 

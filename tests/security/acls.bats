@@ -63,8 +63,64 @@ call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u 
         [ "$(call app /topics/pay/partitions/0/results/0)" = 403 ]
         run -0 as app drmqctl topics list
         run ! grep "^$results" <<<"$output"
-        drmqctl topics delete pay --yes
+        drmqctl topics delete pay --yes --dead-letters
         denied app 'may not' drmqctl topics create "$results"
+}
+
+@test "a pattern reaches dead letters and results only through their topic or their prefix" {
+        local user
+
+        drmqctl topics create payroll data
+        for name in dlq.billing.payroll drmq-results.payroll dlq.billing.data; do drmq-send "$name" kept; done
+        for user in by-rule by-acl; do add_user $user; done
+        drmqctl acl allow by-rule all --topic 'd*' --topic '*billing*'
+        drmqctl acl add by-acl allow all --topic 'd*'
+        for user in by-rule by-acl; do
+                for name in dlq.billing.payroll drmq-results.payroll; do
+                        denied $user 'may not' drmq-recv "$name" -e
+                        denied $user 'may not' drmq-send "$name" forged
+                done
+                [ "$(as $user drmq-recv dlq.billing.data -e)" = kept ]
+                drmqctl acl add $user allow read --topic 'dlq.billing.*'
+                [ "$(as $user drmq-recv dlq.billing.payroll -e)" = kept ]
+        done
+
+        for denial in '--topic payroll*' '--group billing'; do
+                drmqctl acl add app deny all "${denial% *}" "${denial#* }"
+                denied app 'may not' drmq-recv dlq.billing.payroll -e
+                denied app 'may not' drmq-send dlq.billing.payroll forged
+                denied app 'may not' drmqctl topics delete dlq.billing.payroll --yes
+                drmqctl acl remove app deny all "${denial% *}" "${denial#* }"
+        done
+}
+
+@test "hidden groups and letters stop a redrive and a deletion, and a later topic does not inherit the letters" {
+        add_user heir
+        drmqctl acl allow heir all --topic estate
+        drmq-send estate old
+        drmq-recv estate -g hidden -e
+        drmq-recv estate -g will -n 1 --exec 'exit 100'
+        wait_until drmq-recv dlq.will.estate -e --fail-if-empty
+        denied heir 'dead letters of a group' drmqctl topics delete estate --yes --dead-letters
+        drmqctl acl allow heir read --group will
+        denied heir 'may not manage topic "dlq.will.estate"' drmqctl topics delete estate --yes --dead-letters
+        run --separate-stderr as heir drmqctl dlq redrive will estate
+        expect 1
+        says 'Groups that you may not see'
+
+        drmqctl acl allow heir all --topic '*estate' --group will
+        [ "$(as heir drmq-recv dlq.will.estate -e)" = old ]
+        kafka_delete_topic estate
+        denied heir 'needs a rule of its own' drmq-recv dlq.will.estate -e
+        as heir drmq-send estate new
+        denied heir 'needs a rule of its own' drmqctl dlq show will estate
+        [ "$(as app drmq-recv dlq.will.estate -e)" = old ]
+
+        drmqctl dlq purge will estate --yes
+        as heir drmq-recv estate -g will -n 1 --exec 'exit 100'
+        wait_until as heir drmq-recv dlq.will.estate -e --fail-if-empty
+        as heir drmqctl topics delete estate --yes --dead-letters
+        run ! drmqctl topics describe dlq.will.estate
 }
 
 @test "a deny ends a waiting consumer" {

@@ -86,7 +86,7 @@ export const getReplicas = (topic: string, signal: AbortSignal) => request<Schem
 export const changeReplicas = (topic: string, body: Requests["changeReplicas"]) => request("PUT", `${topicPath(topic)}/replicas`, { body });
 export const purgeTopic = (topic: string) => request<Responses["purgeTopic"]>("POST", `${topicPath(topic)}/purge`);
 export const createTopic = (topic: string, body: Requests["createTopic"]) => request("POST", topicPath(topic), { body });
-export const deleteTopic = (topic: string) => request("DELETE", topicPath(topic));
+export const deleteTopic = (topic: string, withDeadLetters: boolean) => request("DELETE", `${topicPath(topic)}?dead_letters=${withDeadLetters}`);
 
 export function produce(topic: string, body: Schemas["NewMessage"]) {
   return request<Extract<Responses["produce"], Place>>("POST", `${topicPath(topic)}/produce`, { body });
@@ -171,6 +171,6 @@ export type DeadLetterSummary = Responses["summarizeDeadLetters"];
 
 export const summarizeDeadLetters = (signal: AbortSignal) => request<DeadLetterSummary>("GET", "admin/dead-letters", { signal });
 
-export function redrive(group: string, topic: string, limit: number) {
-  return request<Responses["redriveDeadLetters"]>("POST", `${queuePath(group, topic)}/dead-letters/redrive`, { body: { limit } });
+export function redrive(group: string, topic: string, limit: number, allGroups: boolean) {
+  return request<Responses["redriveDeadLetters"]>("POST", `${queuePath(group, topic)}/dead-letters/redrive`, { body: { limit, all_groups: allGroups } });
 }

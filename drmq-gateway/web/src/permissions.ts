@@ -33,8 +33,14 @@ export function deadLetterTopic(group: string, topic: string): string {
   return `dlq.${dots > 0 ? `.${dots}.` : ""}${group}.${topic}`;
 }
 
+/** A pattern covers a dead-letter topic only if it begins with "dlq.", or matches the original topic too. */
+function covers(pattern: string, resource: Resource, name: string): boolean {
+  const dead = resource === "topic" && !pattern.startsWith("dlq.") && splitDeadLetters(name);
+  return matches(pattern, name) && (!dead || matches(pattern, dead.topic));
+}
+
 function has(session: Session, right: Right, resource: Resource, name?: string): boolean {
-  if (session.rules.some((rule) => rule.resource === resource && rule.rights.includes(right) && (name === undefined || matches(rule.pattern, name)))) return true;
+  if (session.rules.some((rule) => rule.resource === resource && rule.rights.includes(right) && (name === undefined || covers(rule.pattern, resource, name)))) return true;
   // The rights on a group extend to its dead letters.
   const dead = resource === "topic" && right !== "write" && name !== undefined && splitDeadLetters(name);
   return !!dead && has(session, "read", "topic", dead.topic) && has(session, right, "group", dead.group);

@@ -154,7 +154,11 @@ static void filter_members(const struct view *v, Drmq__Proto__OrderedGroupsRespo
 }
 
 static void filter_readers(const struct view *v, Drmq__Proto__PartitionStatus *p) {
+        const size_t n_readers = p->n_reader;
+
         KEEP_ROWS(v, p, reader, name, sees_group_on(v, name, p->partition_id));
+        if (p->n_reader < n_readers && remember(v->filter, &p->n_hidden_readers))
+                p->n_hidden_readers = n_readers - p->n_reader;
         if (p->slowest_reader[0] && !sees_group_on(v, p->slowest_reader, p->partition_id))
                 set_string(v->filter, &p->slowest_reader, "(hidden)");
 }

@@ -353,11 +353,49 @@ void check_replicas_change(struct check *k, const void *message) {
                 need(k, RIGHT_ALTER, RESOURCE_TOPIC, q->topic[i]);
 }
 
+/* A node without a replica cannot tell, and says yes. */
+static bool may_have_letters(const struct broker *b, const struct topic *t) {
+        for (uint32_t i = 0; i < t->n_partitions; i++) {
+                const uint64_t id = t->partitions[i]->id;
+                const struct shard *s = broker_find_shard(b, broker_shard_number(b, id));
+                const struct partition *p = s ? state_partition(s->state, id) : NULL;
+                const struct group *g =
+                        p ? groups_find(&s->state->groups, id, REDRIVE_GROUP) : NULL;
+
+                if (!s || (p && MAX(p->first_offset, g ? g->first_offset : 0) < p->next_offset))
+                        return true;
+        }
+        return false;
+}
+
+/* The client counts the letters that it can see. Those of an earlier topic of that name are no obstacle. */
+static void need_visible_letters(struct check *k, const char *topic) {
+        char group[TOPIC_NAME_MAX + 1];
+
+        for (struct map_node *n = map_find_ge(&metadata(k)->topics, DEAD_LETTER_PREFIX);
+             n && !is_settled(k, RIGHT_DESCRIBE);
+             n = map_next(n)) {
+                const struct topic *t = CONTAINER_OF(n, struct topic, by_name);
+
+                if (strncmp(t->name, DEAD_LETTER_PREFIX, strlen(DEAD_LETTER_PREFIX)) != 0)
+                        break;
+                if (streq(dead_letter_split(t->name, group) ?: "", topic) &&
+                    !(grants_rights(&k->grants, RESOURCE_TOPIC, t->name) & RIGHT_DESCRIBE) &&
+                    !dead_letters_are_orphaned(metadata(k), t->name) &&
+                    may_have_letters(k->conn->broker, t))
+                        deny_operation(
+                                k,
+                                "delete the topic while it has dead letters of a group that the user may not manage");
+        }
+}
+
 void check_topic_delete(struct check *k, const void *message) {
         const Drmq__Proto__TopicDeleteRequest *q = message;
 
         for (size_t i = 0; i < q->n_name; i++)
                 need(k, RIGHT_DELETE, RESOURCE_TOPIC, q->name[i]);
+        for (size_t i = 0; q->checks_dead_letters && i < q->n_name; i++)
+                need_visible_letters(k, q->name[i]);
 }
 
 void check_commit(struct check *k, const void *message) {

@@ -308,6 +308,17 @@ END
         changes 'change topic t retention 8d 1d can delete messages'
 }
 
+@test "--prune deletes dead letters only if asked, and their topic is created after its origin" {
+        apply 0 '[topic dlq.g.t]|retention = 1d|[topic t]'
+        changes 'add topic t|add topic dlq.g.t|add topic dlq.g.t retention 1d'
+        drmq-send dlq.g.t letter
+        apply 1 '[topic new]' --prune --yes
+        says 'Group g has 1 dead letter of topic t.*--dead-letters'
+        [ "$(drmqctl topics list | cut -f 1 | xargs)" = 'dlq.g.t t' ]
+        apply 0 '[topic new]' --prune --yes --dead-letters
+        [ "$(drmqctl topics list | cut -f 1)" = new ]
+}
+
 @test "only --prune removes, and it spares what DRMQ and workers have made" {
         kept='[topic t]|retention = 1d|[user u]|allow = read topic t'
         apply 0 "$kept|connections = 5|allow = write topic t|[user v]|[topic gone]|[group g]|tries = 2|[acl User:u]|deny = read topic t"

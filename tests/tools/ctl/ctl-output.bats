@@ -110,8 +110,8 @@ dead_letter() {
 }
 has_dead_letter() { [ "$(drmqctl dlq list "$group" | cut -f 3)" = 1 ]; }
 
-@test "dlq redrive names the other groups that get the messages again" {
-        drmqctl help dlq redrive | tr '\n' ' ' | grep 'groups that had already finished'
+@test "dlq redrive needs --all-groups if other groups would get the messages again" {
+        drmqctl help dlq redrive | tr '\n' ' ' | grep 'Groups that had already finished'
         dead_letter
         drmqctl topics alter "$topic" --partitions 3
         drmq-recv "$topic" -g "$group-mail" -n 1
@@ -120,19 +120,23 @@ has_dead_letter() { [ "$(drmqctl dlq list "$group" | cut -f 3)" = 1 ]; }
         drmq-recv "$topic-other" -g "$group-unrelated" -n 1
 
         run_timeout drmqctl dlq redrive "$group" "$topic"
+        expect 1
+        says "finished them: $group-mail, $group-audit\\. .*drmqctl dlq retry $group $topic.*--all-groups"
+        has_dead_letter
+
+        run_timeout drmqctl dlq redrive "$group" "$topic" --all-groups
         expect 0
-        prints ''
-        says "already finished them: $group-mail, $group-audit \(standalone\)$"
+        silent
         run_timeout drmq-recv "$topic" -g "$group-mail" -n 1
         prints poison
 }
 
-@test "dlq redrive names ten groups and counts the rest" {
+@test "dlq redrive shortens a long list of groups" {
         dead_letter
-        for i in {1..12}; do drmqctl groups commit "$group-$i" "$topic" 1; done
+        for i in {1..3}; do drmqctl groups commit "$(printf %0100d "$i")" "$topic" 1; done
         run_timeout drmqctl dlq redrive "$group" "$topic"
-        expect 0
-        says 'finished them: ([^,]+, ){9}[^,]+ and 2 more$'
+        expect 1
+        says 'finished them: 0+1, 0+2 and more\.'
 }
 
 @test "groups resume on a standalone consumer does not speak of pausing it" {

@@ -128,12 +128,15 @@ JSON
         reject_all --ordered
         drmqctl topics alter "$topic" --cleanup compact
 
+        run_timeout drmqctl dlq redrive g "$topic"
+        expect 1
+        says 'compacted.*dlq retry.*--all-groups'
+        has_letters 73
         for _ in 1 2; do
-                run_timeout drmqctl dlq redrive g "$topic"
+                run_timeout drmqctl dlq redrive g "$topic" --all-groups
                 expect 7
                 says "Skipping offset 0 of dlq.g.$topic/0: .*requires a key"
                 says '71 dead letters were skipped'
-                says 'replaces any newer value'
                 [ "$(drmq-recv "$topic" --from 73 -e)" = $'a\nb' ]
                 [ "$(dead value)" = "$(seq 71)" ]
                 has_letters 71
@@ -168,4 +171,24 @@ JSON
         done
         drmqctl dlq delete g "$topic" --error disk --error full --yes
         [ "$(shown)" = '1 2 3' ]
+}
+
+@test "a topic with dead letters is deleted only together with them" {
+        own_daemon
+        for how in --dead-letters "dlq.g.$topic" retried; do
+                drmq-send "$topic" bad
+                reject_all
+                wait_until has_letters 1
+                run_timeout drmqctl topics delete "$topic" --yes
+                expect 1
+                says "Group g has 1 dead letter of topic $topic.*--dead-letters"
+                [ "$(all_of "$topic")" = bad ]
+                if [ "$how" = retried ]; then
+                        drmqctl dlq retry g "$topic"
+                        drmqctl topics delete "$topic" --yes
+                else
+                        drmqctl topics delete "$topic" "$how" --yes
+                fi
+                prints_nothing drmqctl topics list --json
+        done
 }

@@ -184,9 +184,7 @@ kill_all() { # N
         drmqctl dlq retry g "$topic" 2
         kill_all 2
         [ "$(field dead '"\(.job)=\(.value)"')" = "0:0=a 0:3=c" ]
-        run_timeout drmqctl dlq redrive g "$topic"
-        expect 0
-        says "use: drmqctl dlq retry g $topic"
+        drmqctl dlq redrive g "$topic" --all-groups
         [ "$(take g -e)" = "a c" ]
 }
 
@@ -214,7 +212,7 @@ kill_all() { # N
 @test "dead letters of a deleted topic have ids of their own" {
         drmq-send "$topic" old
         kill_all 1
-        drmqctl topics delete "$topic" --yes
+        kafka_delete_topic "$topic"
         drmq-send "$topic" new
         kill_all 2
         [ "$(field dead '"\(.job)=\(.value)"')" = "0:1000000000000000=old 0:0=new" ]

@@ -108,7 +108,7 @@ setup() {
         drmqctl groups describe billing
         drmqctl groups why billing orders 4711
         drmqctl groups reset billing orders --to -1h
-        drmqctl dlq redrive billing orders --rate 100/s
+        drmqctl dlq redrive billing orders --rate 100/s --all-groups
         timeout 30 drmq-recv orders -g billing -n 20 | cmp - <(seq 20)
 }
 

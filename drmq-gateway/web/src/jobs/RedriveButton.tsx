@@ -9,7 +9,7 @@ import type { QueueRow } from "./queues";
 
 export function RedriveButton({ queue: { group, topic, counts }, onChange }: { queue: QueueRow; onChange: (change: Change) => void }) {
   async function send(field: (name: string) => string) {
-    const { redriven, undecodable, skipped, remaining } = await redrive(group, topic, Number(field("limit")));
+    const { redriven, undecodable, skipped, remaining } = await redrive(group, topic, Number(field("limit")), field("all_groups") !== "");
     const problems = `${undecodable ? ` ${count(undecodable)} could not be decoded.` : ""}${skipped ? ` ${count(skipped)} could not be sent.` : ""}`;
     onChange({ isComplete: !problems, text: `Sent ${plural(redriven, "message")} back to ${topic}; ${count(remaining)} left.${problems}` });
   }
@@ -22,6 +22,9 @@ export function RedriveButton({ queue: { group, topic, counts }, onChange }: { q
       <Field label="Number of messages">
         <input name="limit" type="number" min={1} required defaultValue={counts.dead ?? undefined} />
       </Field>
+      <label>
+        <input type="checkbox" name="all_groups" /> Allow other groups to run them again, and newer values of a compacted topic to be replaced
+      </label>
     </DialogButton>
   );
 }

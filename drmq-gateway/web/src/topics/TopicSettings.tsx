@@ -37,8 +37,8 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
     onChange(`Deleted ${plural((await purgeTopic(name)).purged, "message")}.`);
   }
 
-  async function remove() {
-    await deleteTopic(name);
+  async function remove(field: (name: string) => string) {
+    await deleteTopic(name, field("dead_letters") !== "");
     location.hash = link("topics");
   }
 
@@ -107,6 +107,9 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
       {dialog === "delete" && (
         <FormDialog title={`Delete ${name}?`} action="Delete" confirmName={name} onSubmit={remove} onClose={close}>
           <p>The topic and all of its messages ({count(usage.live_messages)} now) are deleted permanently.</p>
+          <label>
+            <input type="checkbox" name="dead_letters" /> Also delete its dead letters
+          </label>
         </FormDialog>
       )}
     </div>
