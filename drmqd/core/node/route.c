@@ -140,10 +140,6 @@ enum drmq_error broker_outcome(const struct shard *s, int error) {
                                                       : drmq_error_from_errno(error);
 }
 
-bool broker_logs_call(_unused_ const struct broker *b, uint64_t call) {
-        return call != 0;
-}
-
 enum drmq_error partition_bounds(const struct broker *b,
                                  uint64_t partition_id,
                                  uint64_t *ret_first,

@@ -25,10 +25,6 @@ enum drmq_error broker_route(const struct broker *b, uint64_t partition_id, stru
 enum drmq_error broker_refusal(const struct broker *b, const struct shard *s);
 /* What a waiter's error means to who asked. */
 enum drmq_error broker_outcome(const struct shard *s, int error);
-/* Whether the number of a change is to be logged with it: so whoever leads then knows it when it is said again,
- * and perhaps comes late, over a connection that broke (state_has_done()); what followed it stays as it is.
- * 0: it has no number. */
-bool broker_logs_call(const struct broker *b, uint64_t call);
 /* Where an asked offset lies (drmqd/core/service/fetch.c uses it too). Returns the error of broker_route().
  * After one, the bounds are unknown, and must not be reported although they are set to 0. */
 enum drmq_error partition_bounds(const struct broker *b,

@@ -1576,7 +1576,7 @@ static void change_go(struct change *c) {
         }
         if (is_repeated)
                 change_repeat(c);
-        else if (broker_logs_call(b, change_call(c)))
+        else if (change_call(c) != 0)
                 state_write_call(&w, change_call(c)); /* also where nothing is to be changed */
         if (!p || w.failed || w.size == 0 || is_repeated || b->trial) {
                 change_answer(c,

@@ -41,16 +41,6 @@ char *cold_object_key(char key[static COLD_KEY_MAX], const struct cold_name *nam
         return key;
 }
 
-char *cold_checkpoint_key(char key[static COLD_KEY_MAX],
-                          const uint8_t cluster_id[static 16],
-                          uint64_t shard,
-                          uint64_t index) {
-        const size_t n = strlen(cold_prefix(key, cluster_id, shard));
-
-        (void) snprintf(key + n, COLD_KEY_MAX - n, "checkpoint-%020" PRIu64, index);
-        return key;
-}
-
 static bool parse_digits(const char *text, uint64_t *ret) {
         *ret = 0;
         for (unsigned i = 0; i < DIGITS; i++)

@@ -159,10 +159,6 @@ struct cold {
 char *
 cold_prefix(char key[static COLD_KEY_MAX], const uint8_t cluster_id[static 16], uint64_t shard);
 char *cold_object_key(char key[static COLD_KEY_MAX], const struct cold_name *name, uint64_t shard);
-char *cold_checkpoint_key(char key[static COLD_KEY_MAX],
-                          const uint8_t cluster_id[static 16],
-                          uint64_t shard,
-                          uint64_t index);
 /* Parses the part of an object's key after its prefix. checkpoint_name_parse() does that for checkpoints. */
 bool cold_object_name_parse(const char *name, uint64_t *ret_term, uint64_t *ret_id);
 
