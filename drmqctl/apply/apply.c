@@ -20,7 +20,7 @@
 /* A run ends with a round that finds no difference. More than two are needed only if the cluster changes meanwhile. */
 #define ROUNDS_MAX 6u
 
-static bool arg_dry_run, arg_prune, arg_dead_letters, arg_dev;
+static bool arg_dry_run, arg_moves_keys, arg_prune, arg_dead_letters, arg_dev;
 
 static int is_conf(const struct dirent *e) {
         return fnmatch("*.conf", e->d_name, FNM_PERIOD) == 0;
@@ -123,6 +123,7 @@ static int run_round(struct view *v,
                      bool *ret_differs) {
         _cleanup_(plan_done) struct plan p = { .view = v,
                                                .wanted = wanted,
+                                               .moves_keys = arg_moves_keys,
                                                .prunes = arg_prune,
                                                .deletes_letters = arg_dead_letters };
         bool is_stale = false;
@@ -241,6 +242,10 @@ static const struct verb_option apply_options[] = {
           NULL,
           "let --prune delete the dead letters of a topic that it deletes",
           .flag = &arg_dead_letters },
+        { "move-keys",
+          NULL,
+          "add partitions even if compaction or a limit per key relies on the old ones",
+          .flag = &arg_moves_keys },
         { "dev", NULL, "ignore what a single node for development cannot do", .flag = &arg_dev },
         { "yes", NULL, "allow changes that delete messages", .flag = &arg_yes },
         {},

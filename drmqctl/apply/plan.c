@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "api/changes.h"
 #include "api/denial.h"
 #include "base/alloc.h"
 #include "base/companions.h"
@@ -232,6 +233,19 @@ static void check_deletion(struct plan *p, const struct item *t) {
                 p->error = plan_report(p, t, r);
 }
 
+static void check_new_partitions(struct plan *p, const struct item *i) {
+        const struct drmq_topic_setting cleanup = {
+                DRMQ_SETTING_CLEANUP,
+                topic_outcome(p, i->name, KEY_TOPIC_SETTING + DRMQ_SETTING_CLEANUP),
+        };
+        const int r = client_check_new_partitions(
+                p->view->client, i->name, (uint32_t) i->number, &cleanup, 1);
+
+        /* If the topic has just been deleted, the next round sees that. */
+        if (r < 0 && r != -ENOENT && r != -EAGAIN)
+                p->error = plan_report(p, i, r);
+}
+
 static void check_change(struct plan *p, const struct change *c) {
         const struct item *i = c->item;
         const size_t n_section = strcspn(item_def(i).name ?: "", ".");
@@ -243,6 +257,8 @@ static void check_change(struct plan *p, const struct change *c) {
                        "The topic has %s %s, and cannot shrink",
                        c->present->text,
                        item_def(i).name);
+        if (i->key == KEY_PARTITIONS && c->present && !p->moves_keys && p->error == 0)
+                check_new_partitions(p, i);
         if (item_def(i).defines_logins && strncmp(p->caller, item_def(i).name, n_section) == 0 &&
             p->caller[n_section] == ':')
                 reject(p,

@@ -32,7 +32,7 @@ struct change {
 struct plan {
         struct view *view;
         const struct items *wanted; /* NULL for an export */
-        bool prunes, deletes_letters;
+        bool moves_keys, prunes, deletes_letters;
 
         struct items present;
         struct dead_names letters; /* if the plan deletes a topic */

@@ -114,8 +114,6 @@ static int send_topic(const struct plan *p, const struct change *c, size_t n) {
                 r = client_topic_alter(client, t->name, version, n_partitions, group, s.items, s.n);
         if (r >= 0 && group && !p->is_trial)
                 await_declaration(client, t->name, group);
-        if (r >= 0 && t->key != KEY_SECTION && n_partitions > 0 && !p->is_trial)
-                warn_of_new_partitions(client, t->name);
         return r;
 }
 

@@ -28,7 +28,5 @@ topic_settings_columns(const struct output_column *columns, size_t n, struct out
 /* Fills "policy" and those columns. */
 void topic_settings_output(struct output *o, const struct drmq_topic_usage *u);
 
-/* After a topic has grown, warns if it matters that keys have moved. It is defined in topics.c. */
-void warn_of_new_partitions(drmq_client *c, const char *name);
 /* Waits until the topic has its declared group, and warns if another group decides its jobs. */
 void await_declaration(drmq_client *c, const char *name, const char *group);

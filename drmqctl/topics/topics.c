@@ -13,7 +13,6 @@
 #include "base/text/job-result.h"
 #include "base/text/parse.h"
 #include "base/text/topic-names.h"
-#include "cli/compacted.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
 #include "cli/mirror-of.h"
@@ -32,6 +31,7 @@
 #include "drmqctl/view.h"
 
 static bool arg_all, arg_dead_letters, arg_if_not_exists, arg_is_rack_aware, arg_has_partition;
+static bool arg_moves_keys;
 static const char *arg_before, *arg_group, *arg_with;
 static uint32_t arg_n_partitions, arg_n_replicas, arg_partition;
 static struct topic_settings arg_settings;
@@ -550,39 +550,6 @@ static int topics_create(char **args, size_t n_args, void *userdata) {
         return tally_status(&t, "created");
 }
 
-/* A limit per key counts each partition separately. */
-static void warn_of_moved_keys(drmq_client *c, const char *topic) {
-        const struct drmq_group_info *infos;
-        const char *previous = "";
-        size_t n = 0;
-        int r = drmq_groups(c, /* group= */ NULL, /* with_members= */ false, &infos, &n);
-
-        for (size_t i = 0; r >= 0 && i < n; i++) {
-                struct drmq_group_setting settings[DRMQ_GROUP_KEYS];
-
-                if (!streq(infos[i].topic, topic) || streq(infos[i].group, previous))
-                        continue;
-                previous = infos[i].group;
-                r = drmq_group_settings(c, previous, settings, ELEMENTSOF(settings));
-                if (r >= 0 && settings[DRMQ_GROUP_PER_KEY].value > 0 &&
-                    settings[DRMQ_GROUP_PER_KEY].value != DRMQ_GROUP_OFF)
-                        log_warning(
-                                "Group %s has a limit per key, and most keys now map to another partition. New messages of a key can run before or beside its older ones until the group has finished those",
-                                previous);
-        }
-        if (r < 0 && r != -EPERM && r != -ENOENT)
-                log_warning("Cannot check whether a group relies on the order of keys: %s",
-                            drmq_client_error(c));
-}
-
-void warn_of_new_partitions(drmq_client *c, const char *name) {
-        if (topic_is_compacted(c, name) > 0)
-                log_warning(
-                        "Topic %s is compacted, and most keys now map to another partition. Their old values stay: neither a new value nor a tombstone replaces them. To delete one, send a tombstone to its old partition with drmq-send --partition",
-                        name);
-        warn_of_moved_keys(c, name);
-}
-
 void await_declaration(drmq_client *c, const char *name, const char *group) {
         char rival[TOPIC_NAME_MAX + 1] = "";
 
@@ -603,13 +570,12 @@ void await_declaration(drmq_client *c, const char *name, const char *group) {
 }
 
 static int alter_one(const struct view *v, const char *name) {
-        const struct drmq_topic_info *t = NULL;
-        bool grows;
-        int r;
+        int r = 0;
 
-        r = arg_n_partitions > 0 ? drmq_topic_describe(v->client, name, &t) : 0;
-        grows = arg_n_partitions > 0 && (r < 0 || t->n_partitions < arg_n_partitions);
-        if (r != -ETIMEDOUT && r != -ENOTCONN)
+        if (arg_n_partitions > 0 && !arg_moves_keys)
+                r = client_check_new_partitions(
+                        v->client, name, arg_n_partitions, arg_settings.items, arg_settings.n);
+        if (r >= 0)
                 r = client_topic_alter(v->client,
                                        name,
                                        /* version= */ 0,
@@ -621,8 +587,6 @@ static int alter_one(const struct view *v, const char *name) {
                 return connect_error(v->client, r, "Cannot alter %s", name);
         if (arg_group)
                 await_declaration(v->client, name, arg_group);
-        if (grows)
-                warn_of_new_partitions(v->client, name);
         return 0;
 }
 
@@ -864,6 +828,10 @@ static const struct verb_option alter_options[] = {
           "keep the jobs for this group of workers",
           .text = &arg_group,
           .selects = true },
+        { "move-keys",
+          NULL,
+          "add partitions even if compaction or a limit per key relies on the old ones",
+          .flag = &arg_moves_keys },
         { "wait", NULL, "wait until the replicas have changed", .flag = &arg_change.waits },
         OPTION_YES,
         {},

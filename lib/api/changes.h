@@ -20,6 +20,13 @@ int client_topic_alter(drmq_client *c,
                        const struct drmq_topic_setting *settings,
                        size_t n_settings);
 int client_topic_delete(drmq_client *c, const char *name, uint64_t version);
+/* Fails with -EBUSY if the keys of the topic must stay in their partitions, and an alteration with these arguments would
+ * move them. The message names the option of drmqctl that skips this check. */
+int client_check_new_partitions(drmq_client *c,
+                                const char *name,
+                                uint32_t n_partitions,
+                                const struct drmq_topic_setting *settings,
+                                size_t n_settings);
 
 /* Gives a schedule the definition that @update computes from the present one, and starts over by itself. The state and
  * the statistics in @old are not set. @update must not use the client. Return: as drmq_schedule_alter(), or an error

@@ -108,6 +108,17 @@ struct place {
         size_t n_readers;
 };
 
+/* The public struct cannot grow, so further fields are kept in front of its partitions. */
+struct usage_details {
+        uint64_t settings[TOPIC_SETTINGS];
+        bool has_keyed_jobs;
+        struct drmq_partition_usage partitions[];
+};
+
+static struct usage_details *details_of(const struct drmq_topic_usage *u) {
+        return (void *) ((char *) u->partitions - offsetof(struct usage_details, partitions));
+}
+
 struct chunk {
         drmq_client *client;
         struct place *places;
@@ -150,6 +161,7 @@ static int take_status(drmq_client *c, const Drmq__Proto__PartitionStatus *s, st
         u->n_bytes = s->live_bytes;
         p->topic->n_messages += u->n_messages;
         p->topic->n_bytes += u->n_bytes;
+        details_of(p->topic)->has_keyed_jobs |= s->has_keyed_jobs;
         return s->has_readers ? take_readers(c, s, p) : 0;
 }
 
@@ -169,7 +181,7 @@ static int on_chunk(int r, const ProtobufCMessage *answer, void *userdata) {
         return r;
 }
 
-static int ask_chunk(struct chunk *chunk, bool with_readers) {
+static int ask_chunk(struct chunk *chunk, bool is_list) {
         Drmq__Proto__PartitionRequest m = DRMQ__PROTO__PARTITION_REQUEST__INIT;
         uint64_t ids[PARTITIONS_PER_REQUEST];
 
@@ -177,16 +189,15 @@ static int ask_chunk(struct chunk *chunk, bool with_readers) {
                 ids[i] = chunk->places[i].info->id;
         m.partition_id = ids;
         m.n_partition_id = chunk->n;
-        m.readers = with_readers;
+        m.readers = !is_list &&
+                    chunk->places->topic->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED;
+        m.keyed_jobs = !is_list;
         return client_call_to(
                 chunk->client, chunk->places->info->shard, FRAME_PARTITION, &m, on_chunk, chunk);
 }
 
 /* @places are sorted by shard. With @is_list, a shard that does not respond is left out. */
 static int ask_places(drmq_client *c, struct place *places, size_t n, bool is_list) {
-        const bool with_readers =
-                !is_list && n > 0 &&
-                places->topic->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED;
         const usec_t timeout_usec = c->timeout_usec;
         uint64_t silent_shard = 0;
         int r = 0;
@@ -201,7 +212,7 @@ static int ask_places(drmq_client *c, struct place *places, size_t n, bool is_li
                      at < n && chunk.n < PARTITIONS_PER_REQUEST && places[at].info->shard == shard;
                      at++)
                         chunk.n++;
-                r = shard == silent_shard ? -ETIMEDOUT : ask_chunk(&chunk, with_readers);
+                r = shard == silent_shard ? -ETIMEDOUT : ask_chunk(&chunk, is_list);
                 if (r >= 0 || !is_list || r == -ENOMEM || r == -ECANCELED)
                         continue;
 
@@ -248,21 +259,9 @@ static int pin_absent_readers(drmq_client *c, struct place *places, size_t n) {
         return 0;
 }
 
-/* The public struct cannot grow, so all settings are kept in front of its partitions. */
-struct usage_details {
-        uint64_t settings[TOPIC_SETTINGS];
-        struct drmq_partition_usage partitions[];
-};
-
 _public_ uint64_t drmq_topic_usage_setting(const struct drmq_topic_usage *u,
                                            enum drmq_setting key) {
-        const struct usage_details *details;
-
-        if (!u || key >= TOPIC_SETTINGS)
-                return 0;
-        details = (const void *) ((const char *) u->partitions -
-                                  offsetof(struct usage_details, partitions));
-        return details->settings[key];
+        return u && key < TOPIC_SETTINGS ? details_of(u)->settings[key] : 0;
 }
 
 static void export_settings(const uint64_t *settings, uint64_t ret[static DRMQ_SETTINGS_MAX]) {
@@ -284,6 +283,7 @@ static int usage_init(drmq_client *c,
         if (!details)
                 return client_no_memory(c);
         memcpy(details->settings, ts->settings[i], sizeof(details->settings));
+        details->has_keyed_jobs = false;
         partitions = details->partitions;
 
         *ret = (struct drmq_topic_usage){ .topic = t,
@@ -360,6 +360,38 @@ _public_ int drmq_topics_usage(drmq_client *c,
         *ret = usages;
         *ret_n = ts.n;
         return 0;
+}
+
+int client_check_new_partitions(drmq_client *c,
+                                const char *name,
+                                uint32_t n_partitions,
+                                const struct drmq_topic_setting *settings,
+                                size_t n_settings) {
+        const struct drmq_topic_usage *u;
+        uint64_t cleanup;
+        size_t n;
+        const int r = drmq_topics_usage(c, name, &u, &n);
+
+        if (r < 0 || n_partitions <= u->topic->n_partitions)
+                return MIN(r, 0);
+
+        cleanup = u->settings[DRMQ_SETTING_CLEANUP];
+        for (size_t i = 0; i < n_settings; i++)
+                if (settings[i].key == DRMQ_SETTING_CLEANUP)
+                        cleanup = settings[i].value;
+        if (cleanup == DRMQ_CLEANUP_COMPACT && u->n_messages > 0)
+                client_say(c,
+                           "most keys of this compacted topic would move to another partition, "
+                           "where no new value or tombstone replaces their old values. Copy it to "
+                           "a new topic, or accept that with --move-keys");
+        else if (details_of(u)->has_keyed_jobs)
+                client_say(c,
+                           "most keys would move to another partition, where new jobs could run "
+                           "beside unfinished ones in spite of a group's limit per key. Let those "
+                           "finish, or accept that with --move-keys");
+        else
+                return 0;
+        return -EBUSY;
 }
 
 /* ---- Purge ---- */

@@ -108,7 +108,7 @@ operate() { # OPERATION
                 ;;
         purge) a drmqctl topics purge "$topic" --partition 0 --before "$n" --yes ;;
         setting) a drmqctl topics alter "$topic-log" --retention "${n}d" ;;
-        grow) a drmqctl topics alter "$topic" --partitions $((++partitions)) ;;
+        grow) a drmqctl topics alter "$topic" --partitions $((++partitions)) --move-keys ;;
         create) a drmq-send "$topic-new$step" first ;;
         schedule)
                 a drmqctl schedules add "$topic-$n" "$topic" --every "${n}d" --value "s$n" --priority "$n" --if-not-exists

@@ -433,7 +433,7 @@ class Tools(Interface):
         self.call(user, "drmqctl", "topics", "delete", queue, "--yes", "--dead-letters")
 
     def add_partition(self, user: str, queue: Queue) -> None:
-        self.call(user, "drmqctl", "topics", "alter", queue, "--partitions", queue.partitions + 1)
+        self.call(user, "drmqctl", "topics", "alter", queue, "--partitions", queue.partitions + 1, "--move-keys")
 
 
 class Library(Interface):

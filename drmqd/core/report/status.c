@@ -208,6 +208,8 @@ void handle_partition(struct request *r) {
                 }
                 if (error == DRMQ_ERROR_NONE && usage_fill(s, q->readers, a) < 0)
                         lacks_memory = true;
+                if (error == DRMQ_ERROR_NONE && q->keyed_jobs)
+                        a->has_keyed_jobs = usage_has_keyed_jobs(r->broker, s, a->partition_id);
                 if (error == DRMQ_ERROR_NONE && q->queue) {
                         a->queue = counts + i;
                         usage_count_queue(r->broker, s, a->partition_id, a->queue);

@@ -2,10 +2,14 @@
 #include "drmqd/core/report/usage.h"
 
 #include "base/alloc.h"
+#include "base/queue-config.h"
 #include "drmqd/core/groups/queue-sync.h"
+#include "drmqd/core/node/route.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/groups/leases/snoozes.h"
 #include "state/groups/positions/starts.h"
+#include "state/groups/settings/group-stored.h"
+#include "state/groups/settings/reserved.h"
 
 /* Returns what the group is doing with its oldest unfinished message. */
 static const char *oldest_state(const struct group *g) {
@@ -66,6 +70,41 @@ void usage_count_queue(const struct broker *b,
         ret->n_in_flight = c.n_running + c.n_retrying + c.n_dying;
         ret->n_delayed = c.n_delayed;
         ret->n_visible = c.n_ready;
+}
+
+/* The stored setting counts too, because it reaches the shard a moment later, and only for a group that has joined. */
+static bool limits_keys(const struct state *metadata, const char *group) {
+        const uint32_t limit = stored_get(metadata, group, DRMQ_GROUP_PER_KEY).value;
+
+        return limit > 0 && limit != DRMQ_GROUP_OFF;
+}
+
+bool usage_has_keyed_jobs(const struct broker *b, const struct shard *s, uint64_t partition_id) {
+        const struct state *metadata = broker_metadata_state(b);
+        const struct topic_partition *tp = state_topic_partition(metadata, partition_id);
+        const struct partition *p = state_partition(s->state, partition_id);
+        char declared[TOPIC_NAME_MAX + 1];
+        const char *awaited = NULL; /* a group with a limit that is known to come */
+
+        if (!p || !tp)
+                return false;
+        for (struct group *g = groups_first_of(&s->state->groups, p); g; g = group_next_of(g)) {
+                if (g->limits.per_key == 0 && !limits_keys(metadata, g->name))
+                        continue;
+
+                const struct job_counts counts = shard_job_counts(s, g);
+
+                if (job_counts_sum(&counts) > 0)
+                        return true;
+        }
+
+        if (queue_name_is_fifo(tp->topic->name) &&
+            queue_state_of(tp->topic->policy.configs) == QUEUE_CREATED)
+                awaited = QUEUE_GROUP;
+        else if (topic_declared_group(tp->topic, declared) && limits_keys(metadata, declared))
+                awaited = declared;
+        return awaited && !groups_find(&s->state->groups, partition_id, awaited) &&
+               shard_offset_lag(s, p, 0) > 0;
 }
 
 int usage_fill(const struct shard *s, bool with_readers, Drmq__Proto__PartitionStatus *status) {

@@ -302,8 +302,11 @@ END
         [ "$(drmqctl export)" = "$before" ]
 
         apply 0 '[topic t]|retention = 8d|partitions = 2|max-message-bytes = 1K|[topic plain]|retention = forever'
-        apply 0 '[topic c]|partitions = 2'
-        says 'Topic c is compacted, and most keys now map to another partition'
+        drmq-send c -k key value
+        apply 1 '[topic a]|[topic c]|partitions = 2' --yes
+        says 'compacted topic would move.*--move-keys'
+        run ! drmqctl topics describe a
+        apply 0 '[topic c]|partitions = 2' --move-keys
         apply 0 '[topic t]|retention = 1d' --yes
         changes 'change topic t retention 8d 1d can delete messages'
 }

@@ -48,14 +48,22 @@ contents() { drmq-recv "$1" -e --json | jq -c '[.key, .key_base64, .value]'; }
         [ "$(contents "$topic-copy")" = '["a",null,"1"]' ]
 }
 
-@test "adding partitions to a compacted topic gets a warning" {
+@test "adding partitions to a compacted topic with messages needs --move-keys" {
         run_timeout drmqctl topics alter "$topic" --partitions 2
         silent
-        run_timeout drmqctl topics alter "$topic" --cleanup compact
+        run_timeout drmqctl topics alter "$topic" --cleanup compact --partitions 3
+        expect 1
+        run_timeout drmqctl topics alter "$topic" --cleanup compact --partitions 2
         silent
-        run ! grep "Compacted topic $topic has gained" "$(drmqd_dir)/log"
         run_timeout drmqctl topics alter "$topic" --partitions 3
+        expect 1
+        says 'compacted topic would move.*--move-keys'
+        run ! grep "Compacted topic $topic has gained" "$(drmqd_dir)/log"
+        run_timeout drmqctl topics alter "$topic" --partitions 3 --move-keys
         expect 0
-        says 'is compacted, and most keys now map to another partition'
+        silent
         grep "Compacted topic $topic has gained" "$(drmqd_dir)/log"
+
+        drmqctl topics create "$topic-empty" --cleanup compact
+        drmqctl topics alter "$topic-empty" --partitions 2
 }

@@ -104,12 +104,20 @@ take() { drmq-recv -g "$group" --no-commit --idle 500ms "$@" | wc -l; }
         [[ $(settings) == *'rate 200/s'* ]]
 }
 
-@test "adding partitions warns of each group that has a limit per key" {
+@test "adding partitions needs --move-keys while a group with a limit per key has unfinished jobs" {
         fill "$topic" 2
-        timeout 30 drmq-recv "$topic" -g "$group" -n 1 --per-key 1
         timeout 30 drmq-recv "$topic" -g plain -n 1
-        run -0 drmqctl topics alter "$topic" --partitions 3
-        [[ ${#lines[@]} == 1 && $output == *"Group $group has a limit per key"* ]]
-        run -0 drmqctl topics alter "$topic" --partitions 3
-        [ -z "$output" ]
+        drmqctl topics alter "$topic" --partitions 2
+        timeout 30 drmq-recv "$topic" -g "$group" -n 1 --per-key 1
+        run -1 drmqctl topics alter "$topic" --partitions 3
+        [[ $output == *"limit per key"*--move-keys* ]]
+        drmqctl topics alter "$topic" --partitions 2
+        drmqctl topics alter "$topic" --partitions 3 --move-keys
+        timeout 30 drmq-recv "$topic" -g "$group" -e
+        drmqctl topics alter "$topic" --partitions 4
+
+        # A declared group counts before its first worker has joined.
+        drmqctl topics create "$topic-declared" --group "$group"
+        drmq-send "$topic-declared" -k key job
+        run -1 drmqctl topics alter "$topic-declared" --partitions 2
 }
