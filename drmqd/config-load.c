@@ -10,6 +10,7 @@
 #include "drmqd/config-load.h"
 
 #include <dirent.h>
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -402,7 +403,7 @@ static const struct config_key *environment_key(const char *variable, const char
         return NULL;
 }
 
-/* Warns of a variable that lacks the section of a key, and perhaps its "_FILE", as DRMQ_ADMIN_PASSWORD does. Short names
+/* Rejects a variable that lacks the section of a key, and perhaps its "_FILE", as DRMQ_ADMIN_PASSWORD does. Short names
  * such as DRMQ_URL and DRMQ_CA belong to the clients. */
 static int check_guessed_variable(const char *variable, struct config_notes *notes) {
         const char *guess = variable + strlen(ENVIRONMENT_PREFIX);
@@ -416,10 +417,10 @@ static int check_guessed_variable(const char *variable, struct config_notes *not
                         continue;
                 environment_name(name, sizeof(name), config_keys + i);
                 return config_notes_add(notes,
-                                        LOG_WARNING,
+                                        LOG_ERR,
                                         /* file= */ NULL,
                                         "Unknown variable " ENVIRONMENT_PREFIX
-                                        "%.*s, which is ignored; did you mean %s?",
+                                        "%.*s; did you mean %s?",
                                         (int) n,
                                         guess,
                                         name);
@@ -427,14 +428,27 @@ static int check_guessed_variable(const char *variable, struct config_notes *not
         return 0;
 }
 
+/* Kubernetes sets such variables for each service of a namespace, and a service can have a name like drmq-cluster. */
+static bool is_service_link(const char *variable) {
+        static const char *const patterns[] = {
+                "*_SERVICE_HOST=*", "*_SERVICE_PORT*=*", "*_PORT_[0-9]*=*", "*_PORT=*://*"
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(patterns); i++)
+                if (fnmatch(patterns[i], variable, 0) == 0)
+                        return true;
+        return false;
+}
+
 /* A variable that looks like a key of ours: DRMQ_, a section, an underscore. Others are somebody
- * else's. */
+ * else's. It is an error only if it resembles a particular key. */
 static int check_foreign_variable(const char *variable, struct config_notes *notes) {
         _cleanup_(mem_freep) char *section = NULL, *key = NULL, *suggestion = NULL;
         const char *rest = variable + strlen(ENVIRONMENT_PREFIX);
         const char *underscore, *equals;
 
-        if (strncmp(variable, ENVIRONMENT_PREFIX, strlen(ENVIRONMENT_PREFIX)) != 0)
+        if (strncmp(variable, ENVIRONMENT_PREFIX, strlen(ENVIRONMENT_PREFIX)) != 0 ||
+            is_service_link(variable))
                 return 0;
         underscore = strchr(rest, '_');
         equals = strchr(rest, '=');
@@ -455,12 +469,12 @@ static int check_foreign_variable(const char *variable, struct config_notes *not
         if (!suggestion)
                 return -ENOMEM;
         return config_notes_add(notes,
-                                LOG_WARNING,
+                                suggestion[0] ? LOG_ERR : LOG_WARNING,
                                 /* file= */ NULL,
-                                "Unknown variable %.*s, which is ignored%s",
+                                "Unknown variable %.*s%s",
                                 (int) (equals - variable),
                                 variable,
-                                suggestion);
+                                suggestion[0] ? suggestion : ", which is ignored");
 }
 
 static int

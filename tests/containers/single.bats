@@ -48,11 +48,11 @@ exits_with() { grep -qsx "$1" "$work/drmq/status"; }
 }
 
 @test "by default a login is required, and any user of group 0 has the socket on a read-only root" {
-        start '{user: {uid: 1000650000, gid: 0}, env: {DRMQ_ADMIN_PASSWORD: "x", DRMQ_GUESS: "x", DRMQ_PORT: "tcp://a:1"}}'
+        start '{user: {uid: 1000650000, gid: 0}, env: {DRMQ_GUESS: "x", DRMQ_PORT: "tcp://a:1"}}'
         wait_until passes_health_check drmq
         runc exec drmq drmq-send t hello
         run -6 drmq-recv -b 127.0.0.1 t -e
-        [ "$(grep -o 'Unknown variable [A-Z_]*' "$work/drmq.log" | cut -d ' ' -f 3 | sort | xargs)" = 'DRMQ_ADMIN_PASSWORD DRMQ_GUESS' ]
+        [ "$(grep -o 'Unknown variable [A-Z_]*' "$work/drmq.log" | cut -d ' ' -f 3 | sort | xargs)" = DRMQ_GUESS ]
         stop_container drmq
 }
 

@@ -138,9 +138,10 @@ is_silent() {
         prints_nothing preinst 0.11.0
 
         rm etc/drmq/drmq.conf
-        DRMQ_LIMITS_IDLE=30 restart --set limits.poll_time=60 --peers 2:127.0.0.1:1
+        DRMQ_LIMITS_IDLE=30 DRMQ_AUTH_ANONYMUS=none restart --set limits.poll_time=60 --peers 2:127.0.0.1:1
         run -1 preinst 0.10.0
         [[ $output == *limits.idle=30*limits.poll_time=60*'one-node cluster'*'Remove that setting'* ]]
+        [[ $output == *'Unknown variable DRMQ_AUTH_ANONYMUS'* ]]
 
         restart --set limits.poll_time=60s
         drmqctl config set limits.idle 45

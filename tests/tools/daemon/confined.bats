@@ -79,10 +79,22 @@ budget_is() { [ "$(drmqctl config show | awk -v key="$1" '$1 == key { print $2 }
         says 'runs as user 4711 and group 12: .*chown -R 4711:12 closed/data'
 }
 
-@test "a variable without its section gets a warning, and those of the clients do not" {
+@test "a variable without its section is an error, and those of the clients are not" {
         DRMQ_ADMIN_PASSWORD=hunter2 DRMQ_LISTEN=a DRMQ_URL=a DRMQ_CA=a DRMQ_PASSWORD_FILE=a run_timeout "${node[@]}" --get node.name
-        says 'DRMQ_ADMIN_PASSWORD, which is ignored; did you mean DRMQ_AUTH_ADMIN_PASSWORD_FILE'
+        expect 78
+        says 'DRMQ_ADMIN_PASSWORD; did you mean DRMQ_AUTH_ADMIN_PASSWORD_FILE'
         says 'did you mean DRMQ_NODE_LISTEN'
         # shellcheck disable=SC2154 # bats sets it
         [[ $(grep -c Unknown <<<"$stderr") == 2 && $stderr != *hunter2* ]]
+}
+
+@test "a misspelled variable is an error, and the service links of Kubernetes are not" {
+        DRMQ_AUTH_ANONYMUS=none run_timeout "${node[@]}" --check-config
+        expect 78
+        says 'DRMQ_AUTH_ANONYMUS; did you mean "anonymous"'
+        DRMQ_NODE_PORT=tcp://a:1 DRMQ_METRICS_PORT_9100_TCP_ADDR=a DRMQ_CLUSTER_SERVICE_HOST=a DRMQ_CLUSTER_SERVICE_PORT=1 \
+                DRMQ_TOPICS_UNKNOWN1=1 run_timeout "${node[@]}" --get node.name
+        expect 0
+        says 'DRMQ_TOPICS_UNKNOWN1, which is ignored'
+        [ "$(grep -c Unknown <<<"$stderr")" = 1 ]
 }

@@ -553,7 +553,7 @@ TEST(the_command_line_wins_over_the_environment_and_that_over_files) {
                                 (char *) "DRMQ_NODE_LISTEN=b:1",
                                 (char *) "DRMQ_BROKERS=unix:/x",
                                 (char *) "DRMQ_TOPIC=t",
-                                (char *) "DRMQ_LOG_SEGMENT=1M",
+                                (char *) "DRMQ_LOG_X=1M",
                                 (char *) "TOPICS_PARTITIONS=9",
                                 NULL };
         struct config_argument arguments[] = {
@@ -578,7 +578,7 @@ TEST(the_command_line_wins_over_the_environment_and_that_over_files) {
         expect_value(&r.config, "node.listen", "c:1 127.0.0.1:0");
         /* Only what looks like a key of ours is named. */
         ASSERT_EQ(r.notes.n, 2);
-        expect_note(&r.notes, LOG_WARNING, "Unknown variable DRMQ_LOG_SEGMENT,", "segment_size");
+        expect_note(&r.notes, LOG_WARNING, "Unknown variable DRMQ_LOG_X,", "ignored");
 }
 
 TEST(a_file_that_is_named_must_be_there) {
