@@ -310,7 +310,7 @@ static int redrive(struct http_request *q, drmq_client *c) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
         json_auto_t *skipped = json_array();
         uint64_t limit = UINT64_MAX;
-        bool is_for_all = false;
+        bool is_for_all = false, can_retry = false;
         struct redrive d = {};
         int r;
 
@@ -320,13 +320,16 @@ static int redrive(struct http_request *q, drmq_client *c) {
                 return -EINVAL;
         r = find_letters(q, c, &t);
         if (r > 0 && t.n_left > 0) {
-                r = is_for_all ? 0 : redrive_check(c, &t);
+                r = is_for_all ? 0 : redrive_check(c, &t, &can_retry);
                 if (r == -EBUSY)
                         return http_fail(
                                 q,
                                 409,
-                                "%s. Retry the jobs for this group only (dead-letters/retry, or drmqctl dlq retry), or append them for every group (\"all_groups\": true, or --all-groups).",
-                                drmq_client_error(c));
+                                "%s. %s them for every group (\"all_groups\": true, or --all-groups).",
+                                drmq_client_error(c),
+                                can_retry
+                                        ? "Retry the jobs for this group only (dead-letters/retry, or drmqctl dlq retry), or append"
+                                        : "You can append");
                 if (r < 0)
                         return r;
                 r = redrive_begin(&d, c, &t);

@@ -600,6 +600,7 @@ static int dlq_redrive(char **args, size_t n_args, void *userdata) {
         _cleanup_(dead_topic_done) struct dead_topic t = {};
         const struct view *v = userdata;
         struct progress progress;
+        bool can_retry = false;
         struct redrive d;
         int r;
 
@@ -611,7 +612,13 @@ static int dlq_redrive(char **args, size_t n_args, void *userdata) {
         if (r < 0 || t.n_left == 0)
                 return r;
 
-        r = arg_all_groups ? 0 : redrive_check(v->client, &t);
+        r = arg_all_groups ? 0 : redrive_check(v->client, &t, &can_retry);
+        if (r == -EBUSY && !can_retry)
+                return log_error_errno(
+                        r,
+                        "Cannot redrive to %s. %s. Use --all-groups to append them for every group",
+                        t.topic,
+                        drmq_client_error(v->client));
         if (r == -EBUSY)
                 return log_error_errno(
                         r,

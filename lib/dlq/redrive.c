@@ -40,7 +40,20 @@ static void add_other_group(const char *group, void *userdata) {
                 memcpy(o->text + at, item, strlen(item) + 1);
 }
 
-int redrive_check(drmq_client *c, const struct dead_topic *letters) {
+/* A group that reads by offset has no single jobs to retry. If that is not known, the retry itself says so. */
+static bool can_retry(drmq_client *c, const struct dead_topic *letters) {
+        const struct drmq_group_position *positions;
+        size_t n;
+
+        if (drmq_group_positions(c, letters->group, &positions, &n) < 0)
+                return true;
+        for (size_t i = 0; i < n; i++)
+                if (streq(positions[i].topic, letters->topic))
+                        return false;
+        return true;
+}
+
+int redrive_check(drmq_client *c, const struct dead_topic *letters, bool *ret_can_retry) {
         struct other_groups others = { .own = letters->group };
         uint64_t settings[DRMQ_SETTINGS_MAX];
         const struct drmq_topic_info *info;
@@ -51,7 +64,12 @@ int redrive_check(drmq_client *c, const struct dead_topic *letters) {
                 r = drmq_topic_settings(c, letters->topic, settings);
         if (r < 0)
                 return r == -ENOENT ? 0 : r;
-        if (settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT)
+        const bool is_compacted = settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_COMPACT;
+
+        if (!is_compacted && !others.text[0] && !others.has_unnamed)
+                return 0;
+        *ret_can_retry = can_retry(c, letters);
+        if (is_compacted)
                 client_say(
                         c,
                         "The topic is compacted, so a redriven message would replace any newer value of its key");
@@ -62,12 +80,10 @@ int redrive_check(drmq_client *c, const struct dead_topic *letters) {
                         (int) (strlen(others.text) - strlen(", ,")),
                         others.text + strlen(", "),
                         others.has_unnamed ? " and more" : "");
-        else if (others.has_unnamed)
+        else
                 client_say(
                         c,
                         "Groups that you may not see would receive the messages again, even if they have finished them");
-        else
-                return 0;
         return -EBUSY;
 }
 

@@ -44,8 +44,9 @@ struct redrive {
 };
 
 /* A redriven letter is a new message, which every group receives, and which replaces any newer value of its key.
- * Return: 0; -EBUSY the topic is compacted or has another group; another error. */
-int redrive_check(drmq_client *c, const struct dead_topic *letters);
+ * Return: 0; -EBUSY the topic is compacted or has another group; another error.
+ * With -EBUSY, @ret_can_retry says whether the group can retry the letters instead. An ordered group cannot. */
+int redrive_check(drmq_client *c, const struct dead_topic *letters, bool *ret_can_retry);
 /* @letters: after dead_topic_look(); borrowed. Call redrive_done() also after a failure. */
 int redrive_begin(struct redrive *d, drmq_client *c, struct dead_topic *letters);
 void redrive_done(struct redrive *d);

@@ -20,7 +20,7 @@ teardown_file() { stop_gateway && stop_drmqd; }
         drmq-recv t -g g --ordered -e --exec 'exit 100'
         drmqctl topics alter t --cleanup compact
         http POST $letters/redrive
-        problem 409 'compacted.*dead-letters/retry.*all_groups'
+        problem 409 'compacted.*key. You can append.*all_groups'
         http POST $letters/redrive -d '{"limit":1,"all_groups":true}'
         replies 200 '.redriven == 1 and .skipped == 1 and .remaining == 2'
         replies 200 '.skipped_letters[0] | .partition == 0 and .offset == 0 and (.detail | test("requires a key"))'

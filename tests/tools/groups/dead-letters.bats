@@ -130,7 +130,7 @@ JSON
 
         run_timeout drmqctl dlq redrive g "$topic"
         expect 1
-        says 'compacted.*dlq retry.*--all-groups'
+        says 'compacted.*key\. Use --all-groups'
         has_letters 73
         for _ in 1 2; do
                 run_timeout drmqctl dlq redrive g "$topic" --all-groups
