@@ -3,8 +3,10 @@
 /* The routes for users, their quotas and their permission rules. The brokers decide who may use them. */
 
 #include "api/changes.h"
+#include "base/text/parse.h"
 #include "drmq-gateway/backend/backend.h"
 #include "drmq-gateway/server/areas.h"
+#include "state/cluster/acl-words.h"
 
 #define QUOTA_MAX (UINT64_C(1) << 40)
 
@@ -167,6 +169,7 @@ static int list_rules(struct http_request *q, drmq_client *c) {
 /* The node rejects an empty field. */
 static int change_acl(struct http_request *q, drmq_client *c, bool adds) {
         struct drmq_acl a = { "", "", "", "", "", "", "" };
+        const char *mistake = NULL;
 
         if (http_query_allow(q, "") < 0 ||
             http_json(q, "principal host resource name pattern_type operation permission") < 0 ||
@@ -178,6 +181,11 @@ static int change_acl(struct http_request *q, drmq_client *c, bool adds) {
             http_json_text(q, "operation", &a.operation) < 0 ||
             http_json_text(q, "permission", &a.permission) < 0)
                 return -EINVAL;
+        if (adds && word_is(a.permission, "deny"))
+                mistake = deny_mistake(
+                        a.principal, a.host, word_is(a.resource, "topic") ? a.name : NULL);
+        if (mistake)
+                return http_fail(q, 400, "The deny would stop nobody: %s.", mistake);
         return http_reply_done(q, (adds ? drmq_acl_add : drmq_acl_remove)(c, &a, 1));
 }
 

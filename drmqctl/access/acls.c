@@ -57,8 +57,7 @@ static bool find_prefixes(void) {
         return true;
 }
 
-/* Returns why @a is a deny that can match nobody, or NULL. */
-static const char *find_mistake(const struct drmq_acl *a) {
+const char *find_deny_mistake(const struct drmq_acl *a) {
         if (!word_is(a->permission, "deny"))
                 return NULL;
         return deny_mistake(a->principal, a->host, streq(a->resource, "topic") ? a->name : NULL);
@@ -67,7 +66,7 @@ static const char *find_mistake(const struct drmq_acl *a) {
 void warn_if_mistaken(const struct drmq_acl *a) {
         static const char prefixed[] = ACL_GROUP_PREFIX "oidc:";
         const size_t n = strlen(prefixed);
-        const char *mistake = find_mistake(a);
+        const char *mistake = find_deny_mistake(a);
 
         if (mistake)
                 log_warning("The deny of %s on %s %s for %s stops nobody: %s",
@@ -98,7 +97,8 @@ static void warn_if_ineffective(drmq_client *c, const char *user) {
         if (r >= 0 && n > 0 && u->role == DRMQ_ROLE_ADMIN)
                 log_warning("ACLs do not restrict %s, who is an administrator", user);
         if (drmq_caller(c, &caller) >= 0 && streq(caller->anonymous, "admin"))
-                log_warning("ACLs do not restrict anonymous clients while auth.anonymous is admin");
+                log_warning(
+                        "ACLs do not restrict anonymous clients at this address, who are administrators. To change that, set auth.anonymous to data or none");
 }
 
 static int change(const struct view *v, char **args, bool adds) {
@@ -144,10 +144,10 @@ static int change(const struct view *v, char **args, bool adds) {
                 return EXIT_USAGE;
         }
         for (size_t i = 0; adds && i < n; i++)
-                if (find_mistake(acls + i)) {
+                if (find_deny_mistake(acls + i)) {
                         log_error("The deny for %s would stop nobody: %s",
                                   principal,
-                                  find_mistake(acls + i));
+                                  find_deny_mistake(acls + i));
                         return EXIT_USAGE;
                 }
 

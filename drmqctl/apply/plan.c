@@ -7,7 +7,6 @@
 #include "api/changes.h"
 #include "api/denial.h"
 #include "base/alloc.h"
-#include "base/companions.h"
 #include "base/logging.h"
 #include "base/text/parse.h"
 #include "base/text/topic-names.h"
@@ -220,7 +219,10 @@ static void check_schedule(struct plan *p, const struct item *x) {
 
 /* Returns why an ACL that the node would accept cannot work, or NULL. */
 static const char *find_acl_mistake(const struct drmq_acl *a) {
-        return acl_mistake(a->principal, a->host, streq(a->resource, "topic") ? a->name : NULL);
+        return find_deny_mistake(a)
+                       ?: acl_mistake(a->principal,
+                                      a->host,
+                                      streq(a->resource, "topic") ? a->name : NULL);
 }
 
 static void check_deletion(struct plan *p, const struct item *t) {
@@ -308,19 +310,10 @@ static void check_admins(struct plan *p) {
                        lost->name);
 }
 
-/* Rights on a topic reach its dead-letter topic only if that is created after it. */
-static unsigned companion_depth(const struct item *i) {
-        unsigned depth = 0;
-
-        for (const char *name = i->name; i->kind == KIND_TOPIC && (name = companion_origin(name));)
-                depth++;
-        return depth;
-}
-
 static int change_compare(const void *a, const void *b) {
         const struct change *x = a, *y = b;
 
-        return CMP(x->phase, y->phase) ?: CMP(x->item->kind, y->item->kind) ?: CMP(companion_depth(x->item), companion_depth(y->item)) ?: item_compare(x->item, &y->item->node);
+        return CMP(x->phase, y->phase) ?: item_compare(x->item, &y->item->node);
 }
 
 int plan_make(struct plan *p) {

@@ -713,8 +713,7 @@ overwrite() {
 
 @test "a deny that can match nobody" {
         cluster_start 1
-        printf '%s\n' '[acl User:oidc:*]' 'deny = read topic orders' >"$BATS_TEST_TMPDIR/deny.conf"
-        drmqctl apply "$BATS_TEST_TMPDIR/deny.conf"
+        python3 "$BATS_TEST_DIRNAME/../lib/bulk_access.py" deny 1 'User:oidc:*' orders
         in_tools deny-ineffective '1 deny ACL can match nobody'
 }
 

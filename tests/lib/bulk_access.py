@@ -2,7 +2,8 @@
 """Creates many objects through libdrmq, because a drmqctl process for each would take minutes.
 
     bulk_access.py keys COUNT USER...        prints the id and the secret of COUNT new access keys of each user
-    bulk_access.py hosts COUNT USER TOPIC    denies writing from COUNT networks"""
+    bulk_access.py hosts COUNT USER TOPIC    denies writing from COUNT networks
+    bulk_access.py deny 1 PRINCIPAL TOPIC    denies reading, even if drmqctl would reject the principal"""
 import ctypes
 import pathlib
 import sys
@@ -24,6 +25,9 @@ if kind == "keys":
     for user in names * count:
         check(lib.drmq_key_create(client, user, b"", ctypes.c_uint64(0), ctypes.byref(secret), ctypes.byref(key_id)))
         print(f"DRMQ{key_id.value:016X}\t{(secret.value or b'').decode()}")
+elif kind == "deny":
+    acl = (ctypes.c_char_p * 7)(names[0], b"*", b"topic", names[1], b"literal", b"read", b"deny")
+    check(lib.drmq_acl_add(client, acl, ctypes.c_size_t(1)))
 else:
     fields = [field for i in range(count) for field in (
         b"User:" + names[0], b"10.%d.%d.0/24" % divmod(i, 250), b"topic", names[1], b"literal", b"write", b"deny")]

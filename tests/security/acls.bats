@@ -20,7 +20,9 @@ setup_file() {
 }
 
 teardown_file() { stop_gateway && stop_drmqd; }
-teardown() { [ ! -e "$(drmqd_dir "${node:-none}")/pid" ] || stop_drmqd "$node"; }
+teardown() {
+        for name in "${node:-none}" origin; do [ ! -e "$(drmqd_dir "$name")/pid" ] || stop_drmqd "$name"; done
+}
 
 call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u "$1:the secret of $1" "$url$2" "${@:3}"; }
 
@@ -121,6 +123,60 @@ call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u 
         wait_until as heir drmq-recv dlq.will.estate -e --fail-if-empty
         as heir drmqctl topics delete estate --yes --dead-letters
         run ! drmqctl topics describe dlq.will.estate
+}
+
+@test "a dead-letter topic that was created before its topic belongs to it" {
+        add_user early
+        drmqctl acl allow early read --topic wage --group g
+        drmqctl topics create dlq.g.wage wage
+        drmq-send dlq.g.wage letter
+        drmqctl topics create wages
+        kafka_delete_topic wages
+        [ "$(as early drmq-recv dlq.g.wage -e)" = letter ]
+}
+
+@test "the letters of a deleted topic stay out of reach on a mirror and in a restored copy" {
+        local source TCP
+        node=copy
+        cd "$BATS_TEST_TMPDIR"
+        mirror() { timeout 60 drmq-mirror --from "drmq://$TCP" -b "$DRMQ_BROKERS" --topics "$1" --groups '!*' -e; }
+
+        start_drmqd_as origin
+        source=unix:$(drmqd_dir origin)/socket
+        start_drmqd_as copy
+        TCP=$(cat "$(drmqd_dir origin)/address")
+        drmqctl -b "$source" topics create pay kept
+        for name in dlq.g.pay dlq.g.kept dlq.g.drmq-results.pay; do drmq-send -b "$source" "$name" old; done
+        export DRMQ_BROKERS
+        DRMQ_BROKERS=unix:$(drmqd_dir copy)/socket
+        mirror kept
+        for name in pay kept; do kafka_delete_topic "$name" "$source"; done
+        drmqctl -b "$source" topics create pay drmq-results.pay
+        drmqctl -b "$source" topics alter dlq.g.pay --retention 30d
+        mirror pay
+        run ! mirror '*kept'
+        drmq-snapshot create -b "$source" --to backup.tar.zst
+        stop_drmqd origin
+        drmq-snapshot restore-topic pay backup.tar.zst --as restored
+
+        TCP=$(cat "$(drmqd_dir copy)/address")
+        add_user next
+        drmqctl acl allow next read --topic pay --topic drmq-results.pay --topic kept --topic restored --group g
+        for name in pay drmq-results.pay kept restored; do denied next 'needs a rule of its own' drmq-recv "dlq.g.$name" -e; done
+        drmqctl acl allow next read --topic dlq.g.pay
+        [ "$(as next drmq-recv dlq.g.pay -e)" = old ]
+}
+
+@test "the mark on the letters of a deleted topic is read from a fixture, and apply keeps it" {
+        local TCP
+        node=golden
+        mkdir "$(drmqd_dir golden)"
+        tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../golden/orphaned-letters/stopped.tar.gz"
+        start_drmqd_as golden
+        TCP=$(cat "$(drmqd_dir golden)/address")
+        echo 'the secret of heir' >"$(password_file heir)"
+        drmqctl -b "unix:$(drmqd_dir golden)/socket" apply - <<<$'[topic dlq.g.pay]\nretention = 9000d' --yes
+        denied heir 'needs a rule of its own.*destroys the letters' drmq-recv dlq.g.pay -e
 }
 
 @test "a deny ends a waiting consumer" {
@@ -244,7 +300,7 @@ call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u 
 }
 
 @test "the gateway adds, lists and removes an ACL, and mistakes are rejected" {
-        local acl='{"principal":"User:a b","host":"*","resource":"user","name":"x*","pattern_type":"literal","operation":"all","permission":"deny"}'
+        local acl='{"principal":"User:CN=a b","host":"*","resource":"user","name":"x*","pattern_type":"literal","operation":"all","permission":"deny"}'
 
         add_user boss --admin
         [ "$(call boss /acls/add --json "$acl")" = 204 ]

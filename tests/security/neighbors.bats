@@ -96,11 +96,14 @@ produce_from() { http POST /topics/orders/produce -d '{"value":"x"}' --interface
         [ "$(drmq-recv orders -e | wc -l)" = 5 ]
 }
 
-@test "a deny for a host name is rejected" {
+@test "a deny for a host name or a pattern of users is rejected" {
         add_user boss --admin
         http POST /acls/add -u 'boss:the secret of boss' --json '{"principal":"User:app","host":"example.org","resource":"topic",
                 "name":"orders","pattern_type":"literal","operation":"all","permission":"deny"}'
         problem 400 'would stop nobody'
+        http POST /acls/add -u 'boss:the secret of boss' --json '{"principal":"User:app*","host":"*","resource":"topic",
+                "name":"orders","pattern_type":"literal","operation":"all","permission":"deny"}'
+        problem 400 'would stop nobody.*not a pattern'
 }
 
 @test "the status 401 does not depend on the text of an error" {

@@ -139,7 +139,7 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         for name in unknown none; do drmqctl schedules remove "$name"; done
 }
 
-@test "a deny that can match nobody is rejected by acl add, and is reported while it is stored" {
+@test "a deny that can match nobody is rejected by acl add and apply, and is reported while it is stored" {
         is_reported() { drmqctl status --json | jq -en 'input.problems | any(.code == "deny-ineffective")'; }
 
         cd "$BATS_TEST_TMPDIR"
@@ -149,7 +149,9 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         done
         for principal in 'User:oidc:*' 'Group:dev*' 'User:oicd:bob'; do
                 printf '%s\n' "[acl $principal]" 'deny = read topic orders' >deny.conf
-                drmqctl apply deny.conf
+                run -2 drmqctl apply deny.conf
+                python3 "$BATS_TEST_DIRNAME/../lib/bulk_access.py" deny 1 "$principal" orders
+                prints_nothing drmqctl apply deny.conf
                 drmqctl acl list 2>&1 >/dev/null | grep -F "$principal stops nobody"
                 is_reported
                 drmqctl acl remove "$principal" deny read --topic orders

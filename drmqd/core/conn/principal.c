@@ -12,10 +12,12 @@
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "base/companions.h"
+#include "base/queue-config.h"
 #include "base/text/text.h"
 #include "drmqd/core/conn/auth.h"
 #include "drmqd/core/conn/conn.h"
 #include "drmqd/core/conn/issuer.h"
+#include "drmqd/core/conn/orphaned-letters.h"
 #include "drmqd/core/node/route.h"
 #include "state/groups/dead-letter.h"
 
@@ -593,14 +595,13 @@ unsigned grants_denied(const struct grants *g, enum acl_resource type, const cha
         return denied;
 }
 
-/* Partition ids are given in ascending order. */
 bool dead_letters_are_orphaned(const struct state *metadata, const char *name) {
         char group[TOPIC_NAME_MAX + 1];
         const char *origin = dead_letter_split(name, group);
         const struct topic *letters = origin && metadata ? state_topic(metadata, name) : NULL;
-        const struct topic *t = letters ? state_topic(metadata, origin) : NULL;
 
-        return letters && (!t || t->partitions[0]->id > letters->partitions[0]->id);
+        return letters && (config_text_find(letters->policy.configs, ORPHANED_LETTERS) ||
+                           !state_topic(metadata, origin));
 }
 
 struct companion_filter {

@@ -97,7 +97,7 @@ static void report_denial(const struct check *k, const char *operation, char *te
                 (void) snprintf(
                         text,
                         PERMIT_TEXT_MAX,
-                        "User %.64s may not %.160s. It is older than its topic, or that is deleted, so it needs a rule of its own. An administrator can remove it with drmqctl dlq purge",
+                        "User %.64s may not %.160s. It is left from a deleted topic, so it needs a rule of its own: drmqctl acl allow USER RIGHTS --topic NAME. Or an administrator can remove it with drmqctl dlq purge, which destroys the letters",
                         p->name,
                         what);
         else if (k->grants.acls && !k->grants.limit && k->grants.client.user &&

@@ -26,6 +26,7 @@
 #include "drmqd/core/cluster/balancer.h"
 #include "drmqd/core/cluster/cluster.h"
 #include "drmqd/core/cluster/plan.h"
+#include "drmqd/core/conn/orphaned-letters.h"
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/conn/trial.h"
 #include "drmqd/core/groups/redrive-owner.h"
@@ -941,6 +942,7 @@ static void change_delete(struct change *c, struct byte_writer *w) {
         for (size_t i = 0, n_named = c->n_dropped; i < q->n_name; i++)
                 if (c->errors[i] == DRMQ_ERROR_NONE)
                         delete_companions(c, w, q->name[i], n_named, /* is_nested= */ false);
+        orphaned_letters_mark(state, w, q->name, c->errors, q->n_name);
 }
 
 /* Answers */

@@ -19,5 +19,5 @@ bool acl_principal_is_misspelled(const char *principal);
 
 /* Returns why a valid ACL can match nobody or nothing, or NULL. @topic is NULL for another type of resource. */
 const char *acl_mistake(const char *principal, const char *host, const char *topic);
-/* Also finds the mistakes that "drmqctl apply" has always accepted, such as a * within a principal. */
+/* Also finds the mistakes that are accepted in an allow, such as a * within a principal. */
 const char *deny_mistake(const char *principal, const char *host, const char *topic);
