@@ -38,10 +38,10 @@ has_state() { drmqctl jobs show --group g "$topic" "$1" --json | jq -e ".state =
         printf '%131072s' x >long
         drmq-send "$topic" --file nul long
         drmq-send "$topic" -0 <wanted
-        for mode in -gg '-go --ordered'; do
+        for mode in '' --ordered; do
                 : >got
                 # shellcheck disable=SC2086
-                work '[ $# = 1 ] && { cat; printf "%s\0" "$1"; } >>got' --feed arg -e $mode
+                group=${mode:+o} work '[ $# = 1 ] && { cat; printf "%s\0" "$1"; } >>got' --feed arg -e $mode
                 expect 0
                 says 'NUL byte as an argument; the message becomes a dead letter'
                 cmp wanted got
