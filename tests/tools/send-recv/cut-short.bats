@@ -197,7 +197,7 @@ interrupt_blocked() {
                         ${option:+"$option"} 2>"err" 3>&- &
                 worker=$!
                 workers+=("$worker")
-                wait_until grep -q 'select them with --groups' err
+                wait_until grep -qE '(Mirroring|Verifying) topic' err
                 kill -TERM "$worker"
                 worker_exits "$expected"
                 rm err
