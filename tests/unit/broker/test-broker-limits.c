@@ -1920,7 +1920,7 @@ TEST(damaged_metadata_costs_no_message) {
         broker_fixture_start(&f);
         ASSERT_NULL(state_topic(f.broker->shards[0]->state, "a"));
         ASSERT_NULL(f.broker->shards[0]->raft);
-        ASSERT_TRUE(shard_is_writable(f.broker->shards[1]));
+        ASSERT_TRUE(shard_is_established(f.broker->shards[1]));
         broker_fixture_run(&f, USEC_PER_SEC);
         broker_fixture_end(&f, /* power_cut= */ false);
         flip_metadata(&f, bytes, (size_t) size);
