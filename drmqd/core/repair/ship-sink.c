@@ -104,6 +104,7 @@ struct ship_sink {
 
         struct peer_call call; /* opens or closes the hold */
         bool is_asking;
+        usec_t begun_usec, open_usec; /* when the hold was requested, and how long that took */
         struct chunk_read reads[READS_MAX]; /* a ring, in the order of the file */
         unsigned first_read, n_reads;
         bool is_quick; /* the last chunk took less than SLOW_READ_USEC */
@@ -672,10 +673,13 @@ static int ask_chunk(struct ship_sink *s) {
 }
 
 static unsigned sink_depth(const struct ship_sink *s) {
+        usec_t round_trip_usec;
+
         if (!s->is_quick || !s->events->round_trip_usec)
                 return 1;
-        return (unsigned) MIN(1 + s->events->round_trip_usec(s->userdata) / READ_AHEAD_USEC,
-                              (usec_t) READS_MAX);
+        /* A new link has no measured round trip for up to a second. */
+        round_trip_usec = s->events->round_trip_usec(s->userdata) ?: s->open_usec;
+        return (unsigned) MIN(1 + round_trip_usec / READ_AHEAD_USEC, (usec_t) READS_MAX);
 }
 
 static void sink_cancel_calls(struct ship_sink *s) {
@@ -827,6 +831,7 @@ static void on_hold(struct peer_call *c, int error, const struct frame *answer) 
         int r;
 
         s->is_asking = false;
+        s->open_usec = io_now(s->io) - s->begun_usec;
         r = unpack_answer(error, answer, FRAME_CATCH_UP_OPEN, (void **) &m);
         if (r >= 0) {
                 s->hold = m->hold;
@@ -885,6 +890,7 @@ int ship_sink_new(const struct ship_sink_config *config,
         q.store_index = s->keep_index;
         q.commit_index = config->commit_index;
         q.commit_term = config->commit_term;
+        s->begun_usec = io_now(s->io);
         s->call = (struct peer_call){ .on_done = on_hold, .userdata = s };
         r = events->call(userdata, &s->call, FRAME_CATCH_UP_OPEN, &q, SHIP_CALL_USEC);
         if (r < 0)
