@@ -220,7 +220,8 @@ resident_kib() { awk '/^VmRSS/ { print $2 }' "/proc/$(cluster_pid "$1")/status";
                 LD_PRELOAD=$hosts/preload.so FAKE_HOSTS=$hosts XDG_RUNTIME_DIR=$cluster/$1 nsenter --net="/run/netns/$CLUSTER_NET-$1" \
                         drmqd --node "$(cluster_name "$1")" --node-id "$1" --data-dir "$(cluster_data "$1")" --listen 0.0.0.0:9092 \
                         --peers 1:n1:9092,2:n2:9092,3:n3:9092 --set "node.advertise=n$1:9092" \
-                        --set "cluster.secret_file=$BATS_FILE_TMPDIR/secret" >>"$cluster/$1/log" 2>&1 </dev/null 3>&- &
+                        --set "cluster.secret_file=$BATS_FILE_TMPDIR/secret" --set auth.anonymous=admin \
+                        >>"$cluster/$1/log" 2>&1 </dev/null 3>&- &
                 echo $! >"$cluster/$1/pid"
                 disown
         }

@@ -20,7 +20,7 @@ teardown() {
 }
 
 start_node() {
-        start_drmqd "$@"
+        start_drmqd
         TCP=$(cat "$(drmqd_dir)/address")
 }
 
