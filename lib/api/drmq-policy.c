@@ -367,12 +367,12 @@ int client_check_new_partitions(drmq_client *c,
                                 uint32_t n_partitions,
                                 const struct drmq_topic_setting *settings,
                                 size_t n_settings) {
-        const struct drmq_topic_usage *u;
+        const struct drmq_topic_usage *u = NULL;
         uint64_t cleanup;
         size_t n;
         const int r = drmq_topics_usage(c, name, &u, &n);
 
-        if (r < 0 || n_partitions <= u->topic->n_partitions)
+        if (r < 0 || !u || n_partitions <= u->topic->n_partitions)
                 return MIN(r, 0);
 
         cleanup = u->settings[DRMQ_SETTING_CLEANUP];
