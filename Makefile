@@ -157,9 +157,12 @@ all: product $(programs) $(private_lib) $(core_lib)
 # Everything that is installed, which excludes the simulator.
 product: $(installed_tools) $(shared_lib) $(completions) $(pages)
 
-manual: $(pages)
-	$(quiet)make/deps.sh manual
-	$(quiet)make/manual.py $(B)/manual $(pages)
+.PHONY: deps-manual
+deps-manual:
+	@make/deps.sh manual
+	@make/venv.sh build/venv/manual --no-deps -r make/manual-requirements.txt
+manual: $(pages) deps-manual
+	$(quiet)build/venv/manual/bin/python make/manual.py $(B)/manual $(pages)
 
 help:
 	@echo 'make                      everything, to build/bin and build/lib'

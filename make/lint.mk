@@ -12,6 +12,7 @@ build/typescript/installed: $(addprefix clients/node/,package.json package-lock.
 	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent --include=dev --ignore-scripts && touch $(@F)
 
 lint: dashboard-checkers all
+	@make/venv.sh build/venv/lint --no-deps -r tests/lint/requirements.txt
 	$(call run_tests,$(sort $(wildcard tests/lint/check-*.sh)),CC='$(CC)' LINT_CFLAGS="$(subst ",\",$(our_cppflags) $(our_cflags))")
 
 library-reference:

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """manual.py DIRECTORY MAN_PAGE...: renders the tree's Markdown files, the man pages and the files that they link to.
 

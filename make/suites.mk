@@ -82,8 +82,7 @@ check-crash: deps-more all $(planted_daemon) $(manager)
 	$(call run_tests,$(crash_suites))
 
 .PHONY: check-gateway
-check-gateway: dashboard-checkers product
-	@make/deps.sh manual
+check-gateway: dashboard-checkers product deps-manual
 	@tests/lib/promtool.sh --fetch prometheus >/dev/null
 	$(call run_tests,$(sort $(wildcard tests/gateway/*.bats)))
 
@@ -130,9 +129,10 @@ check-matrix: deps-kafka product
 .PHONY: check-model deps-model
 deps-model: deps-check
 	@make/deps.sh model
+	@make/venv.sh build/venv/model --no-deps -r tests/model/requirements.txt
 check-model: export DRMQ_FILE_TIMEOUT ?= $(if $(MODEL),86400,900)
 check-model: deps-model product
-	$(call run_tests,tests/model/model.py tests/model/harness.bats)
+	$(call run_tests,tests/model/model.py tests/model/harness.bats,PATH='$(abspath $(B))/bin:$(abspath build/venv/model)/bin':"$$PATH")
 
 # See tests/bystanders/README.md. Either default has every event.
 FIRST_SEED ?= 1

@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: debian:12
+      image: python:3.15-bookworm
       # The tests need an init process that reaps orphans, and they trace and mount.
       options: --init --privileged
     steps:
@@ -27,6 +27,9 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make/deps.sh build check more browser
       - run: make check check-sweeps lint DEVELOPER=1

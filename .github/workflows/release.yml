@@ -19,10 +19,13 @@ permissions:
 jobs:
   files:
     runs-on: ubuntu-24.04
-    container: debian:12
+    container: python:3.15-bookworm
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
       - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make release-files UNCHECKED=${{ inputs.checked && 'yes' || '' }}
       - uses: actions/upload-artifact@v4

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """Bulk writes and reads with default settings, in turns with a bare server (bench-bare.c)."""
 

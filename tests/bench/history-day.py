@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """Prints as JSON what the history keeps of a realistic day, and what its shard writes when it is quiet afterwards."""
 

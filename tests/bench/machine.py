@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -BS
+#!/usr/bin/env -S python3 -BS
 # SPDX-License-Identifier: Apache-2.0
 """Prepares the machine for a turn, and reads what processes have used.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Runs each kind of object at n and at 10 n on a new node, and prints the node's CPU time and its idle load.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """outage.py [LETTERS]: times the grouping, retry and deletion of an outage's dead letters, with tools from PATH."""
 

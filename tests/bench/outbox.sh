@@ -8,9 +8,6 @@ cd "$(dirname "$0")/../.."
 venv=build/procrastinate
 
 make/deps.sh clients
-if [ ! -e $venv/bin/django-admin ]; then
-        /usr/bin/python3 -m venv $venv
-        $venv/bin/pip install --quiet --disable-pip-version-check procrastinate==3.10.0 'psycopg[binary]==3.3.11' Django==5.2.20
-fi
+make/venv.sh $venv procrastinate==3.12.0 'psycopg[binary]==3.3.11' Django==6.1.4
 PATH=$(realpath "${BIN:-build/bin}"):$PATH PYTHONPATH=$PWD/clients/python:$PWD/tests/lib:$PWD/tests/bench \
         exec $venv/bin/python tests/bench/outbox.py "$@"

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """pauses.py SEED+EVENT... [BYSTANDER]...: runs the bystanders, and records their longest pauses."""
 import subprocess

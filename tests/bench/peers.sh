@@ -77,13 +77,7 @@ fetch() { # ROW
                 kafka_fetch
                 return
                 ;;
-        celery-*)
-                compgen -G "$root/build/celery/lib/*/site-packages/hiredis" >/dev/null || {
-                        /usr/bin/python3 -m venv "$root/build/celery"
-                        "$root/build/celery/bin/pip" install --quiet --disable-pip-version-check -c "$root/tests/sqs/requirements.txt" \
-                                'celery[redis]==5.6.3' kombu==5.6.2 hiredis
-                }
-                ;;
+        celery-*) "$root/make/venv.sh" "$root/build/celery" 'celery[redis]==5.7.0' hiredis==3.5.0 ;;
         bullmq-*) make -s -C "$root" deps-clients build/bullmq/installed ;;
         *) make -s -C "$root" build/bench/bench-peer ;;
         esac

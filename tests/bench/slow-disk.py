@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """The syncs of the node that leads all shards take 200 ms. Prints how soon sends are quick again, and the elections.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """tasks.py TREE...: empty tasks per second under drmq-tasks and drmq-tasks-node, with two children and one node.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """bystanders.py SEED[+EVENT]... [BYSTANDER]...: see README.md."""
 import fnmatch

@@ -11,12 +11,7 @@ modules=build/clients/node/node_modules
 
 make/deps.sh bystanders
 tests/upgrade/build-release.sh "$release" "build/release/$release"
-
-if ! cmp -s tests/bystanders/requirements.txt $out/venv/requirements.txt; then
-        python3 -m venv --clear $out/venv
-        $out/venv/bin/pip install --quiet --disable-pip-version-check --no-deps -r tests/bystanders/requirements.txt
-        cp tests/bystanders/requirements.txt $out/venv/
-fi
+make/venv.sh $out/venv --no-deps -r tests/bystanders/requirements.txt
 
 if [ ! -e "$out/node-$release/built" ]; then
         $modules/.bin/tsc --project "build/release/$release/clients/node" --noCheck --declaration false \

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """Prints the longest pause of each bystander in each event, in seconds, over the seeds of the last run."""
 import sys

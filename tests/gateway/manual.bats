@@ -6,6 +6,7 @@
 bats_require_minimum_version 1.5.0
 
 root=$BATS_TEST_DIRNAME/../..
+python=$root/build/venv/manual/bin/python
 
 # Changes to a tree with an index, one guide and one man page.
 small_tree() {
@@ -27,7 +28,7 @@ small_tree() {
 @test "links lead to pages, headings, directories and files, and the navigation follows the index" {
         small_tree
         echo '[a](#use---it-twice-1) [b](../man/drmq.7) [c](../deploy/) drmq(7), NAME, and *in* drmq(7) or drmq(7).' >>docs/guide.md
-        make/manual.py build/manual man/drmq.7
+        "$python" make/manual.py build/manual man/drmq.7
         [ "$(sed -n '/^<p>/s/<[^>]*>//gp' build/manual/docs/guide.html)" = 'a b c drmq(7), NAME, and in drmq(7) or drmq(7).' ]
         [ "$(grep '^<p>' build/manual/docs/guide.html | grep -oP 'href="\K[^"]*' | xargs)" = \
                 "guide.html#use---it-twice-1 $(echo ../{man/drmq.7.html,deploy.html,man/drmq.7.html{'#NAME',,}})" ]
@@ -102,7 +103,7 @@ END
         small_tree
         while IFS='|' read -r text error; do
                 printf '# Planted\n\n%s\n' "$text" >docs/planted.md
-                run -1 make/manual.py build/manual man/drmq.7
+                run -1 "$python" make/manual.py build/manual man/drmq.7
                 [ "$output" = "docs/planted.md: $error" ]
                 [ ! -e build/manual ]
         done <<'END'

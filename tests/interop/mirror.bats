@@ -9,7 +9,7 @@ load ../kafka/scenario
 load interop
 
 start_kafka() {
-        PYTHONPATH=$root/tests/reference /usr/bin/python3 -B "$here/python/kafka_broker.py" "$root/build/kafka" \
+        PYTHONPATH=$root/tests/reference python3 -B "$here/python/kafka_broker.py" "$root/build/kafka" \
                 >kafka.out 2>kafka.err 3>&- &
         started+=($!)
         eventually test -s kafka.out

@@ -186,7 +186,7 @@ def run_clients():
 
     def wait_for_clients():
         until(lambda: not any([c.lacks(writer.values) for c in clients]), TIMEOUT,
-              lambda: f"Not received: { {c.name: c.lacks(writer.values) for c in clients} }")
+              lambda: f"Not received: {({c.name: c.lacks(writer.values) for c in clients})}")
 
     started = []
     try:

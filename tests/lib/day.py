@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """Generates a realistic day of jobs on a node of its own, whose clock starts a day ago and ends at the present.
 

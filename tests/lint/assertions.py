@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """assertions.py FILE...: prints the checks in these shell files that cannot fail a test."""
 

@@ -1,10 +1,19 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 . "$(dirname "$0")/tap.bash"
-need flake8
+flake8=build/venv/lint/bin/flake8
+need $flake8
 
 mapfile -t scripts < <(files '*.py')
 
-{ [ ${#scripts[@]} -eq 0 ] || flake8 --max-line-length 120 "${scripts[@]}" || true; } | rule "flake8 finds nothing"
+{ [ ${#scripts[@]} -eq 0 ] || $flake8 --max-line-length 120 "${scripts[@]}" || true; } | rule "flake8 finds nothing"
+
+# The pattern is written so that this file does not match it.
+debian_python='/usr/bin/[p]ython3'
+found() { files | xargs -r -d '\n' grep -lI "$debian_python" -- | grep -vx debian/changelog | sort; }
+listed() { awk '/^[a-z]/ && NF > 1 { print "tests/" $1 }' tests/lint/debian-python.txt | sort; }
+
+comm -23 <(found) <(listed) | rule "only the files in debian-python.txt run Debian's Python; all others use python3"
+comm -13 <(found) <(listed) | rule "debian-python.txt lists no other file"
 
 finish

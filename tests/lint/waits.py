@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """waits.py FILE...: prints the lines of these tests that wait for a fixed time without let_time_pass."""
 

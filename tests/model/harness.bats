@@ -5,7 +5,7 @@ bats_require_minimum_version 1.5.0
 
 # differ_once HAS_STALLED: runs a seed whose first comparison fails. Hypothesis's repetitions do nothing, and so pass.
 differ_once() {
-        PYTHONPATH=$BATS_TEST_DIRNAME timeout 300 /usr/bin/python3 -B -c "
+        PYTHONPATH=$BATS_TEST_DIRNAME timeout 300 python3 -B -c "
 import model, pathlib, sys
 def compare(self):
     self.cluster.has_stalled = $1

@@ -7,6 +7,7 @@ draws the same steps whichever choices the cluster makes.
 """
 import collections
 import contextlib
+import dataclasses
 import functools
 import itertools
 import json
@@ -85,8 +86,10 @@ class Machine(RuleBasedStateMachine):
     serials = itertools.count()
 
     @classmethod
-    def rules(cls) -> list[Any]:
-        return [one for one in super().rules() for _ in range(WEIGHTS[one.function.__name__])]
+    def setup_state(cls) -> Any:
+        state = super().setup_state()
+        weighted = [one for one in state.rules for _ in range(WEIGHTS[one.function.__name__])]
+        return dataclasses.replace(state, rules=weighted)
 
     def __init__(self, is_idle: bool) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Tests a cluster against the model of a job's life, and prints TAP. See README.md."""
 import contextlib
@@ -18,6 +18,7 @@ import gaps
 import hypothesis
 from cluster import Cluster, Proxy
 from hypothesis import Phase
+from hypothesis.configuration import set_hypothesis_home_dir
 from hypothesis.internal.conjecture import engine
 from hypothesis.stateful import run_state_machine_as_test
 from interfaces import Http, Interface, Node, Python, Sqs, Tools
@@ -31,7 +32,7 @@ EXAMPLES = 20  # for each seed, which has a cluster of its own
 DEFAULT_SEEDS = 1, 2
 STEPS_MIN, STEPS_FOR_ALL = 300, 20_000
 SETTINGS = hypothesis.settings(max_examples=EXAMPLES, stateful_step_count=60, database=None, deadline=None,
-                               suppress_health_check=hypothesis.HealthCheck.all(), report_multiple_bugs=False,
+                               suppress_health_check=list(hypothesis.HealthCheck), report_multiple_bugs=False,
                                verbosity=hypothesis.Verbosity.quiet, phases=[Phase.generate, Phase.shrink])
 
 
@@ -57,13 +58,10 @@ def new_cluster() -> Iterator[Cluster]:
 
 
 def tune_hypothesis() -> None:
-    """It expects cheap examples. Here they take seconds, so do without the tiny first ones and the near copies."""
-    engine.clamp = lambda *_: -1
+    """It expects cheap examples. Here they take seconds, so do without the near copies."""
     engine.ConjectureRunner.generate_mutations_from = lambda *_: None
-    seconds = int(os.environ.get("MODEL_SHRINK", 120))
-    engine.ConjectureRunner.finish_shrinking_deadline = property(  # Debian's version has no setting for it
-        lambda runner: runner.model_deadline,
-        lambda runner, value: setattr(runner, "model_deadline", value and time.perf_counter() + seconds))
+    engine.MAX_SHRINKING_SECONDS = int(os.environ.get("MODEL_SHRINK", 120))
+    set_hypothesis_home_dir(HERE.parent.parent / "build/hypothesis")
 
 
 def run_seed(seed: int, deadline: float) -> bool:

@@ -36,11 +36,11 @@ only_runs() {
         ln -s a data/link
         cp /bin/true build/program
         echo 'x = 1' >module/library.py
-        /usr/bin/python3 -m compileall -q module
+        python3 -m compileall -q module
         logged guide 'cat docs/guide.md; [ ! -e docs/optional ] || cat docs/optional'
         logged program '(env -i setsid --wait build/program)'
         logged list 'ls data; cat data/link'
-        logged python 'cd module && /usr/bin/python3 -c "import library"'
+        logged python 'cd module && python3 -c "import library"'
         logged container 'unshare -m sh -c "mount --bind . /mnt && setpriv --reuid 65534 cat /mnt/elsewhere/file"'
         logged history 'git log'
         commit
@@ -85,8 +85,8 @@ only_runs() {
 @test "a Python module counts as read if its compiled form is in another directory" {
         enter_tree
         echo 'x = 1' >library.py
-        PYTHONPYCACHEPREFIX=$PWD/build/cache /usr/bin/python3 -m compileall -q library.py
-        logged python 'PYTHONPYCACHEPREFIX=$PWD/build/cache /usr/bin/python3 -c "import library"'
+        PYTHONPYCACHEPREFIX=$PWD/build/cache python3 -m compileall -q library.py
+        logged python 'PYTHONPYCACHEPREFIX=$PWD/build/cache python3 -c "import library"'
         only_runs python
         only_runs
         echo 'x = 22' >library.py

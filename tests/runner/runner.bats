@@ -9,7 +9,7 @@ load mocks
 tools=$(dirname "$(command -v drmqd)")
 
 # real_bats ARGUMENT...: calls the runner without the variables and the PATH of the bats that runs this file.
-real_bats() { env -i PATH=/usr/bin:/bin TMPDIR="$PWD" "$runner" "$@" 3>&-; }
+real_bats() { env -i PATH=/usr/bin:/bin TMPDIR="$PWD" "$(python3 -c 'import sys; print(sys.executable)')" -B "$runner" "$@" 3>&-; }
 
 # suite FILE CASE...: writes a file for the real bats, whose cases run only the first time.
 suite() {

@@ -25,8 +25,8 @@ teardown() {
         stop_drmqd "$node" KILL
 }
 
-new_keys() { /usr/bin/python3 -B "$BATS_TEST_DIRNAME/../lib/bulk_access.py" keys "$1" "${2:-app}"; }
-send() { /usr/bin/python3 -B "$BATS_TEST_DIRNAME/../lib/key_sends.py" "${url#http://}" orders "$1" 4; }
+new_keys() { python3 -B "$BATS_TEST_DIRNAME/../lib/bulk_access.py" keys "$1" "${2:-app}"; }
+send() { python3 -B "$BATS_TEST_DIRNAME/../lib/key_sends.py" "${url#http://}" orders "$1" 4; }
 logins() { drmqctl metrics | awk '/^drmq_requests_total.*"login"/ { print $2 }'; }
 descriptors() { find "/proc/$(cat "$BATS_FILE_TMPDIR/gateway/pid")/fd" -mindepth 1 | wc -l; }
 produce_from() { http POST /topics/orders/produce -d '{"value":"x"}' --interface "$@"; }

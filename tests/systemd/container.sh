@@ -157,6 +157,8 @@ boot() { # COMMAND...
         inside systemd-run --quiet --pipe --wait --collect --unit=test-command --working-directory=/src \
                 -p RuntimeMaxSec="${DRMQ_CONTAINER_TIMEOUT:-10min}" -p IgnoreSIGPIPE=no -E HOME=/root -E LANG=C.UTF-8 \
                 -E SYSTEMD_PAGER= -E DRMQ_INSTALL="${DRMQ_INSTALL:-deb}" -E DRMQ_STORES="${DRMQ_STORES:+/stores}" \
+                -E DRMQ_PYTHON="$(python3 -c 'import os, sys; print(os.path.realpath(sys.executable))')" \
+                -E DRMQ_NODE="$(node -p process.execPath)" \
                 -- env "${@//\$/\$\$}"
 }
 

@@ -128,7 +128,7 @@ follow_runbook() { # HEADING
 
 has_own_disk() { on "$1" 'findmnt -T /var/lib/drmq/node1 | grep ^/var/lib/drmq; systemctl show -P Requires drmqd@node1 | grep var-lib-drmq.mount'; }
 use_sqs() { on app "AWS_CONFIG_FILE=/srv/shop/aws.config AWS_EC2_METADATA_DISABLED=true /usr/bin/python3 '$tree/tests/systemd/shop.py' sqs"; }
-use_jobs() { on app "set -a; . /srv/shop/jobs.env; PYTHONPATH='$tree/clients/python' /usr/bin/python3 -B '$tree/tests/systemd/shop.py' jobs"; }
+use_jobs() { on app "set -a; . /srv/shop/jobs.env; PYTHONPATH='$tree/clients/python' python3 -B '$tree/tests/systemd/shop.py' jobs"; }
 
 has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
 await_progress() {

@@ -11,9 +11,18 @@ block() { # LANGUAGE PAGE
         awk -v fence="\`\`\`$1" '/^```/ { inside = $0 == fence && !n++; next } inside' "/src/docs/jobs/$2.md"
 }
 
+# A version manager installs in a home directory, which the unit's user cannot enter. The change ends with the container.
+open_path_to() { # PROGRAM
+        local directory=$1
+
+        while directory=${directory%/*} && [ -n "$directory" ]; do chmod o+x "$directory"; done
+}
+
 setup_file() {
         install_drmq
         useradd --system shop
+        open_path_to "$DRMQ_PYTHON"
+        open_path_to "$DRMQ_NODE"
         mkdir -p /etc/shop /opt/shop/node_modules
         ln -s /src/build/clients/node /opt/shop/node_modules/drmq
         echo PYTHONPATH=/src/clients/python >/etc/shop/jobs.env
@@ -33,7 +42,7 @@ is_supervised() { # TASK COMMAND
 
         systemd-run -q -u drmq-dev@shop drmqctl dev
         wait_until has_property $unit StatusText 'Ready*'
-        (cd /src/clients/python && python3 -Bc "import drmq; drmq.Queue('shop').send({'task': '$1', 'args': [1]})")
+        (cd /src/clients/python && "$DRMQ_PYTHON" -Bc "import drmq; drmq.Queue('shop').send({'task': '$1', 'args': [1]})")
         wait_until has_property $unit StatusText 'Ready; 0 running, 1 succeeded, 0 failed'
         let_time_pass 6 'longer than WatchdogSec'
         has_property $unit NRestarts 0
@@ -46,17 +55,17 @@ is_supervised() { # TASK COMMAND
 }
 
 @test "drmq-tasks starts without a broker, shows its status, and is restarted if it hangs" {
-        is_supervised shop.welcome '/usr/bin/python3 -m drmq shop'
+        is_supervised shop.welcome "$DRMQ_PYTHON -m drmq shop"
 }
 
 @test "so does drmq-tasks-node" {
-        is_supervised welcome "$(command -v node) node_modules/drmq/dist/command.js shop.mjs"
+        is_supervised welcome "$DRMQ_NODE node_modules/drmq/dist/command.js shop.mjs"
 }
 
 @test "at shutdown a task finishes before the gateway and the node stop, and does not run again" {
         remove_package_defaults
         block ini deploying >"/etc/systemd/system/$unit"
-        override $unit ExecStart= 'ExecStart=/usr/bin/python3 -m drmq slow --processes 1' RuntimeDirectory=shop
+        override $unit ExecStart= "ExecStart=$DRMQ_PYTHON -m drmq slow --processes 1" RuntimeDirectory=shop
         cat /opt/shop/shop.py - >/opt/shop/slow.py <<'END'
 @app.task(queue="slow")
 def hold():

@@ -13,6 +13,8 @@ from typing import Any
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
+VENV = ROOT / "build/venv/network"
+PYTHON = VENV / "bin/python"
 NODES = range(3)
 CLIENT = 3
 SYNC_MS = 1
@@ -53,6 +55,7 @@ class Lab(contextlib.ExitStack):
         self.n_names = 0
 
     def connect(self) -> None:
+        subprocess.run([ROOT / "make/venv.sh", VENV, "confluent-kafka==2.17.0"], check=True)
         self.directory = Path(self.enter_context(tempfile.TemporaryDirectory(dir=self.data)))
         self.env = {"PATH": f"{self.programs}:{os.environ['PATH']}", "DRMQ_CONFIG_PATH": str(self.directory),
                     "XDG_RUNTIME_DIR": str(self.directory), "DRMQ_BROKERS": self.brokers}
@@ -66,7 +69,7 @@ class Lab(contextlib.ExitStack):
         for host in range(CLIENT + 1):
             self.run("sh", "-ec", f"ip link set lo up; ip address add {address(host)}/24 dev delayed;"
                      "ip link set delayed up mtu 65000 txqueuelen 10000", host=host)
-        self.spawn(0, sys.executable, HERE / "loads.py", "serve")
+        self.spawn(0, PYTHON, HERE / "loads.py", "serve")
         self.round_trip = self.load("round_trip", address(0))
 
     def command(self, host: int, *words: Any) -> list[str]:
@@ -102,7 +105,7 @@ class Lab(contextlib.ExitStack):
 
     def load(self, *words: Any) -> float:
         """Runs a function of loads.py on the client."""
-        return float(self.run(sys.executable, HERE / "loads.py", *words))
+        return float(self.run(PYTHON, HERE / "loads.py", *words))
 
     def bench(self, *words: Any) -> dict[str, Any]:
         return json.loads(self.run("drmq-bench", *words, "--json"))
@@ -171,7 +174,7 @@ class Lab(contextlib.ExitStack):
 
     def copy_rate(self, n_bytes: int, start: Callable[[], Any]) -> float:
         """The rate at which the first host receives n_bytes. It leaves out the steps before and after the copy."""
-        watch = self.spawn(CLIENT, sys.executable, HERE / "loads.py", "receive_rate", n_bytes,
+        watch = self.spawn(CLIENT, PYTHON, HERE / "loads.py", "receive_rate", n_bytes,
                            *(node.pid for node in self.nodes), stdout=subprocess.PIPE)
         assert watch.stdout
         watch.stdout.readline()

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """loads.py FUNCTION ARGUMENT...: runs in one of the lab's namespaces, and prints one figure in seconds or bytes/s."""
 import concurrent.futures

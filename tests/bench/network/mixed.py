@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Sends messages that each have their own priority or delay, in turns with plain ones, to three nodes that are 1 ms
 apart. Needs root.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Measures three nodes over links with a delay and on disks that sync in 1 ms, and prints each figure beside its
 physical limit. Needs root.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Fills one table at a time to its default limit, runs each report, and prints the longest turn of the event loop.
 

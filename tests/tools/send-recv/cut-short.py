@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """cut-short.py SEED runs every mode of drmq-send and drmq-recv against every fault, on a node in the current directory.
 
