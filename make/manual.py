@@ -50,7 +50,7 @@ def url(source: str, start: str, anchor: str = "") -> str:
 
 def colored(code: str, language: str, file: str = "") -> str:
     try:
-        lexer = lexers.get_lexer_by_name(language) if language else lexers.get_lexer_for_filename(file)
+        lexer = lexers.get_lexer_by_alias(language) if language else lexers.get_lexer_for_filename(file)
     except util.ClassNotFound:
         return escape(code)
     return str(highlight(code, lexer, formatters.HtmlFormatter(nowrap=True)))
