@@ -29,9 +29,14 @@ python_installs() { # START-OF-THE-LINE
         PYTHONPATH=site site/bin/drmq-tasks --help
 }
 
-node_installs() { # START-OF-THE-LINE
+# It uses the npm of tests/clients/package.json, which is newer than the one that comes with Node.
+node_installs() { # START-OF-THE-LINE...
+        local start
+
+        mkdir ../bin
+        ln -s "$built/node/node_modules/.bin/npm" ../bin
         echo '{}' >package.json
-        NODE_ENV=production follow "$1"
+        for start; do PATH=$BATS_TEST_TMPDIR/bin:$PATH NODE_ENV=production follow "$start"; done
         node -e 'new (require("drmq").App)()'
         node --input-type=module -e 'import { Queue } from "drmq"; import { startNode } from "drmq/testing"'
         node_modules/.bin/drmq-tasks-node --help
@@ -39,8 +44,13 @@ node_installs() { # START-OF-THE-LINE
 
 @test "pip installs the directory" { python_installs 'pip install /'; }
 @test "pip installs a git URL" { python_installs "pip install 'git"; }
-@test "npm installs the directory" { node_installs 'npm install /'; }
-@test "npm installs a git URL" { node_installs 'npm install git'; }
+@test "npm installs a git URL" { node_installs 'npm config' 'npm install git'; }
+
+@test "npm installs the archive without scripts or a network" {
+        mkdir "$source/build"
+        ln -s "$built" "$source/build/clients"
+        npm_config_ignore_scripts=true npm_config_offline=true npm_config_cache=$BATS_TEST_TMPDIR/cache node_installs 'npm install /'
+}
 
 @test "the package.json at the top describes the same package" {
         filter='del(.["//"], .scripts, .devDependencies)'

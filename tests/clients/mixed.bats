@@ -104,6 +104,10 @@ def check(received):
     assert received == values, received
     return received
 
+@app.task(name="texts", queue="python", keep_result="1h", attempts=1)
+def texts(*times):
+    return [time.isoformat() for time in times]
+
 @app.task(name="total", queue="python")
 def total(batch, file):
     with open(file, "a") as output:
@@ -132,6 +136,11 @@ app.task("describe", { queue: "node", attempts: 1 }, (values, { user }) => {
 if (process.argv[2] === "send") {
   const values = [new Date("2030-01-02T03:04:05.006Z"), Buffer.from([0, 255]), 2n ** 70n, new Decimal("0.10"), { $type: "é" }];
   assert.deepEqual(await (await check.send(values)).result({ timeout: "100s" }), values);
+  const time = Temporal.ZonedDateTime.from("2030-01-02T03:04:05.000006007[Europe/Berlin]");
+  const texts = app.declare("texts", { queue: "python", keepResult: "1h" });
+  const job = await texts.send(time, time.toInstant(), time.toPlainDateTime(), time.toPlainDate());
+  assert.deepEqual(await job.result({ timeout: "100s" }),
+    ["2030-01-02T03:04:05.000006+01:00", "2030-01-02T02:04:05.000006+00:00", "2030-01-02T03:04:05.000006", "2030-01-02"]);
 }
 END
         spawn node_modules/.bin/drmq-tasks-node shop.mjs --processes 1

@@ -12,7 +12,7 @@ setup_file() {
         ln -s "$tools/@opentelemetry" "$app/node_modules/"
         cp "$root"/clients/node/test/* "$app"
         cd "$app"
-        "$tools/.bin/tsc" --strict --module node16 --target es2022 --lib es2022 --skipLibCheck \
+        "$tools/.bin/tsc" --strict --module nodenext --target es2025 --lib es2025,esnext.temporal --skipLibCheck \
                 --typeRoots "$tools/@types" --types node ./*.mts ./*.cts
 }
 setup() {
@@ -27,6 +27,7 @@ setup() {
 @test "a capture runs its jobs" { run_node_test capture-run.test.mjs; }
 @test "soft timeouts and attempts" { run_node_test limits.test.mjs; }
 @test "unusual handlers and values" { run_node_test handlers.test.mjs; }
+@test "Temporal values as times, durations and arguments" { run_node_test temporal.test.mjs; }
 @test "the supervised worker" { run_node_test supervisor.test.mjs; }
 @test "a worker fetches only what it can finish" { run_node_test pace.test.cjs; }
 

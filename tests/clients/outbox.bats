@@ -18,7 +18,7 @@ compile() {
         install_node
         ln -s "$tools"/{pg,@types} node_modules/
         cp "$BATS_TEST_DIRNAME/outbox/echo.mts" .
-        "$tools/.bin/tsc" --strict --module node16 --target es2022 --lib es2022 --skipLibCheck --types node echo.mts
+        "$tools/.bin/tsc" --strict --module nodenext --target es2025 --lib es2025 --skipLibCheck --types node echo.mts
 }
 
 @test "the Python forwarder on PostgreSQL" { compile && run_file test_outbox.py -k python_postgres; }

@@ -274,7 +274,7 @@ export class App {
   async #perform(job: RunningJob): Promise<Outcome> {
     const complaints: string[] = [];
     const runAfter = async (error: unknown) => {
-      for (const hook of this.#after) await (async () => hook(job, error))().catch((cause: unknown) => complaints.push(inspect(cause)));
+      for (const hook of this.#after) await Promise.try(hook, job, error).catch((cause: unknown) => complaints.push(inspect(cause)));
     };
     const outcome = await job.run(() => {
       const call = this.#prepare(job);

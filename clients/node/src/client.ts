@@ -9,7 +9,7 @@ import type { RunningJob } from "./job.js";
 import type { Performer } from "./local.js";
 import type { Sent } from "./results.js";
 import { type Headers, traceHeaders } from "./trace.js";
-import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, asId, asText, encode, encodeData, epochMs, isDate, milliseconds, rejectOptions, takeBatch, warnOnce } from "./values.js";
+import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, type Time, asId, asText, encode, encodeData, epochMs, isTime, milliseconds, rejectOptions, takeBatch, warnOnce } from "./values.js";
 
 export const REQUEST_BYTES = 1 << 20;
 export const SOCKETS_MAX = 128;
@@ -57,9 +57,9 @@ export interface SendOptions {
   /** How long the job waits before it is due. */
   delay?: Duration;
   /** When the job is due, in place of a delay. */
-  startAt?: Date;
+  startAt?: Time;
   /** No attempt starts after this time. A duration counts from when the job is due. */
-  expires?: Duration | Date;
+  expires?: Duration | Time;
   /** 0 to 3; higher goes first. */
   priority?: number;
   /** How long the handler's return value is stored. By default it is not. */
@@ -168,7 +168,7 @@ export class Client {
     const delay_ms = (delay && milliseconds("delay", delay)) || undefined;
     if (startAt !== undefined && delay !== undefined) throw new TypeError("Pass either delay or startAt");
     const deliver_at_ms = startAt === undefined ? undefined : epochMs("startAt", startAt);
-    const expiry = expires === undefined ? {} : isDate(expires) ? { expires_at_ms: epochMs("expires", expires) } : { ttl_ms: milliseconds("expires", expires, 1) };
+    const expiry = expires === undefined ? {} : isTime(expires) ? { expires_at_ms: epochMs("expires", expires) } : { ttl_ms: milliseconds("expires", expires, 1) };
     if ((expiry.expires_at_ms ?? Infinity) <= (deliver_at_ms ?? 0)) throw new RangeError("expires must be later than startAt");
     return { value: encodeData(data), dedup_id: asId(id), ...replacing, key: asText(key), priority, delay_ms, deliver_at_ms, ...expiry, headers: Object.keys(headers).length > 0 ? headers : undefined };
   }
@@ -209,7 +209,7 @@ export class Client {
   }
 
   async schedule(topic: string, name: string, data: unknown, { cron, zone, every, noOverlap, ...options }: ScheduleOptions): Promise<void> {
-    if (isDate(options.expires)) throw new TypeError("In a schedule, expires must be a duration, which counts from each occurrence");
+    if (isTime(options.expires)) throw new TypeError("In a schedule, expires must be a duration, which counts from each occurrence");
     const times = { cron, zone, every: every === undefined ? undefined : `${milliseconds("every", every)}ms` };
     const body = encode({ ...this.message({ ...options, data }, {}), ...times, no_overlap: noOverlap, topic });
     await this.createNow(topic, this.timeout);

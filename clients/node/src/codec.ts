@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Writes the arguments and results of tasks as JSON. A value that JSON lacks becomes {"$type": NAME, "value": JSON}.
-import { isDate } from "./values.js";
+// A Temporal value also has "temporal": [CLASS, TEXT], from which Node restores it exactly. Python reads the other fields.
+import { isDate, temporalClass } from "./values.js";
 
 /** A class whose instances have the type T. */
 export type Class<T> = abstract new (...args: never[]) => T;
@@ -11,6 +12,33 @@ function parseDate(text: string): Date {
   const date = new Date(/(Z|[+-]\d\d:\d\d)$/.test(text) ? text : `${text}Z`);
   if (Number.isNaN(date.getTime())) throw new TypeError(`"${text}" is not a time`);
   return date;
+}
+
+const NO_SUFFIX = { timeZoneName: "never", calendarName: "never" } as const;
+/** The name of the type that each class of Temporal has for Python. */
+const TEMPORAL_TYPES = new Map([
+  ["Instant", "datetime"],
+  ["ZonedDateTime", "datetime"],
+  ["PlainDateTime", "datetime"],
+  ["PlainDate", "date"],
+  ["PlainTime", "Temporal.PlainTime"],
+  ["PlainYearMonth", "Temporal.PlainYearMonth"],
+  ["PlainMonthDay", "Temporal.PlainMonthDay"],
+  ["Duration", "Temporal.Duration"],
+]);
+
+/** Returns undefined for any other value. */
+function encodeTemporal(value: object): object | undefined {
+  const name = temporalClass(value);
+  const $type = name && TEMPORAL_TYPES.get(name);
+  if (!$type) return undefined;
+  return { $type, value: (value as Temporal.ZonedDateTime).toString(NO_SUFFIX), temporal: [name, String(value)] };
+}
+
+function decodeTemporal(json: unknown): unknown {
+  const [name, text] = Array.isArray(json) ? json : [];
+  if (!TEMPORAL_TYPES.has(name)) throw new TypeError(`${JSON.stringify(json)} is not a Temporal value`);
+  return Temporal[name as "Instant"].from(text);
 }
 
 export class Codec {
@@ -52,6 +80,8 @@ export class Codec {
     }
     for (const [name, matches, encode] of this.#encoders)
       if (matches(value)) return { $type: name, value: this.encode(encode(value as never), depth + 1) };
+    const temporal = encodeTemporal(value);
+    if (temporal) return temporal;
     throw new TypeError(`A ${value.constructor.name} cannot be written as JSON. Convert it, or call app.registerType()`);
   }
 
@@ -59,6 +89,7 @@ export class Codec {
     if (typeof json !== "object" || json === null) return json;
     if (Array.isArray(json)) return json.map((item) => this.decode(item));
     if (!("$type" in json)) return Object.fromEntries(Object.entries(json).map(([key, item]) => [key, this.decode(item)]));
+    if ("temporal" in json) return decodeTemporal(json.temporal);
     const decode = this.#decoders.get(json.$type);
     if (!decode) throw new TypeError(`The type ${JSON.stringify(json.$type)} is unknown. Call app.registerType()`);
     return decode(this.decode((json as { value?: unknown }).value) as never);

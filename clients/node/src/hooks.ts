@@ -40,6 +40,6 @@ export class ProcessHooks {
   }
 
   async stop(log: (message: string) => void): Promise<void> {
-    for (const hook of [...this.onStop].reverse()) await (async () => hook())().catch((error: unknown) => log(`An onProcessStop hook failed: ${inspect(error)}`));
+    for (const hook of this.onStop.toReversed()) await Promise.try(hook).catch((error: unknown) => log(`An onProcessStop hook failed: ${inspect(error)}`));
   }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The package is CommonJS, which ES modules can import too. A program that mixes both thus has one copy of each class.
+// The package is CommonJS, because Jest cannot require() an ES module without --experimental-vm-modules.
+// ES modules import the same files, so a program that mixes both has one copy of each class.
 // Only bundlers read dist/esm, because some cannot turn a require() of Node's modules into an import.
 export { App, currentJob } from "./app.js";
 export type { AppOptions, DeclareOptions, TaskJob, TaskOptions } from "./app.js";
@@ -17,5 +18,5 @@ export type { Handler, WorkOptions } from "./queue.js";
 export type { JobInfo, JobStatus, SentJob, WaitOptions } from "./results.js";
 export type { BatchOptions, Callback, Task, TaskSendOptions } from "./task.js";
 export type { Transaction } from "./transactions.js";
-export type { Duration, QueueLimits } from "./values.js";
+export type { Duration, QueueLimits, Time } from "./values.js";
 export type { WorkerOptions } from "./worker.js";

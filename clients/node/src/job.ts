@@ -8,7 +8,7 @@ import { isFromStop, signalsAreKnown } from "./programs.js";
 import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
 import type { Headers } from "./trace.js";
-import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, SCHEDULE_HEADER, UNSTORED, encode, encodeData, milliseconds, parseData, warnOnce } from "./values.js";
+import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, SCHEDULE_HEADER, UNSTORED, encode, encodeData, isTemporalDuration, milliseconds, parseData, warnOnce } from "./values.js";
 
 export const RESULT_BYTES_MAX = 200_000;
 const PROGRESS_BYTES_MAX = 1024;
@@ -106,7 +106,7 @@ export function policyOf({ backoff, delays = [], timeout }: RetryOptions, softTi
   const [hard, soft] = Object.entries({ timeout, softTimeout }).map(([name, time]) => (time === undefined || time === null ? undefined : milliseconds(name, time, 1)));
   if (soft && hard && soft >= hard) throw new RangeError(`softTimeout must be shorter than timeout, which is ${hard / 1000} s`);
   if (soft && soft > TIMER_MS_MAX) throw new RangeError("softTimeout must be at most 24 days");
-  const range = backoff === undefined ? undefined : (typeof backoff === "object" ? backoff : [backoff, backoff]);
+  const range = backoff === undefined ? undefined : (typeof backoff === "object" && !isTemporalDuration(backoff) ? backoff : [backoff, backoff]);
   const ms = range?.map((delay) => milliseconds("backoff", delay, 0, DELAY_MS_MAX));
   if (ms && !(ms.length === 2 && ms[0] <= ms[1])) throw new RangeError("backoff must be one delay, or the first and the longest");
   return {

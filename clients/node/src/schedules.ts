@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { Client, type ScheduleOptions } from "./client.js";
 import { DrmqError, GatewayError, isRetriable } from "./errors.js";
 import { type Address, backoff } from "./gateway.js";
-import { APP_HEADER, encode, milliseconds } from "./values.js";
+import { APP_HEADER, encode, isTemporalDuration, milliseconds } from "./values.js";
 
 const NAME_MAX = 249;
 const CHECK_MS = 60_000;
@@ -35,7 +35,11 @@ export function addSchedule({ app, wanted }: Schedules, task: string, queue: str
   let name = `${app}.${task}`;
   const valid = name.replace(/[^\w.-]+/g, "-");
   if (valid !== name || name.length > NAME_MAX) name = `${valid.slice(0, NAME_MAX - 9)}-${createHash("sha256").update(task).digest("hex").slice(0, 8)}`;
-  wanted.push({ name, queue, data: { task, args: [] }, options: { ...options, headers: { [APP_HEADER]: app } } });
+  const asJson = { ...options, headers: { [APP_HEADER]: app } };
+  for (const option of ["every", "expires", "keepResult"] as const) {
+    if (isTemporalDuration(options[option])) asJson[option] = milliseconds(option, options[option]);
+  }
+  wanted.push({ name, queue, data: { task, args: [] }, options: asJson });
 }
 
 const list = async (client: Client) => (await client.request<{ schedules: Stored[] }>({ method: "GET", path: "/schedules" })).schedules;

@@ -2,8 +2,11 @@
 // Conversions between JavaScript values and those of the HTTP API.
 import { types } from "node:util";
 
-/** Milliseconds, or a number with a unit, such as "30s" or "1h". */
-export type Duration = number | string;
+// These describe Temporal's classes by their shape, so that a program needs no declarations of Temporal.
+/** Milliseconds, a number with a unit, such as "30s" or "1h", or a Temporal.Duration without months or years. */
+export type Duration = number | string | { readonly [Symbol.toStringTag]: "Temporal.Duration" };
+/** A Date, a Temporal.Instant or a Temporal.ZonedDateTime. */
+export type Time = Date | { readonly epochMilliseconds: number };
 export type Bytes = string | { base64: string };
 
 const UNIT_MS = new Map(Object.entries({ ms: 1, s: 1000, m: 60_000, min: 60_000, h: 3_600_000, d: 86_400_000 }));
@@ -19,9 +22,28 @@ export const SCHEDULE_HEADER = "drmq-schedule";
 export const KEEP_MS_MAX = 30 * 86_400_000;
 export const DELAY_MS_MAX = 30 * 86_400_000;
 
+/** Returns the class of a Temporal value, such as "Instant". It also recognizes those of another realm or of a polyfill. */
+export function temporalClass(value: unknown): string | undefined {
+  if (typeof value !== "object") return undefined;
+  return /^\[object Temporal\.(\w+)\]$/.exec(Object.prototype.toString.call(value))?.[1];
+}
+
+export const isTemporalDuration = (value: unknown): value is Extract<Duration, object> => temporalClass(value) === "Duration";
+
+/** Returns NaN for a value that is no duration. A day has 24 hours. */
+function lengthOf(name: string, value: Duration): number {
+  if (typeof value === "number") return value;
+  if (isTemporalDuration(value)) {
+    const duration = value as Temporal.Duration;
+    if (duration.years || duration.months) throw new RangeError(`${name}: ${value} has no fixed length. Use days instead of months and years`);
+    return duration.with({ weeks: 0, days: duration.days + 7 * duration.weeks }).total("milliseconds");
+  }
+  const [, amount, unit] = /^(\d+(?:\.\d+)?) ?([a-z]+)$/.exec(String(value)) ?? [];
+  return Number(amount) * (UNIT_MS.get(unit ?? "") ?? NaN);
+}
+
 export function milliseconds(name: string, value: Duration, low = 0, high = Number.MAX_SAFE_INTEGER): number {
-  const match = /^(\d+(?:\.\d+)?) ?([a-z]+)$/.exec(String(value));
-  const ms = typeof value === "number" ? value : Number(match?.[1]) * (UNIT_MS.get(match?.[2] ?? "") ?? NaN);
+  const ms = lengthOf(name, value);
   if (Number.isNaN(ms)) throw new RangeError(`${name}: "${value}" is not a number with one of the units ${[...UNIT_MS.keys()].join(", ")}`);
   if (ms < low || ms > high) throw new RangeError(`${name} must be between ${low} and ${high} ms, not ${value}`);
   return Math.ceil(ms);
@@ -49,9 +71,15 @@ export function limitsOf({ rate, concurrency, ...unknown }: QueueLimits): Limits
 /** Also for a Date of another realm, which is where Jest runs tests. */
 export const isDate = (value: unknown): value is Date => Object.prototype.toString.call(value) === "[object Date]";
 
-export function epochMs(name: string, value: Date): number {
-  if (!isDate(value) || Number.isNaN(value.getTime())) throw new TypeError(`${name} must be a valid Date, not ${value}`);
-  return Math.max(value.getTime(), 1e12); // the gateway would take a much smaller time for one in seconds
+/** Whether the value is meant as a time rather than as a duration. `epochMs` rejects one that lacks a time zone. */
+export function isTime(value: unknown): value is Time {
+  return isDate(value) || (temporalClass(value) !== undefined && !isTemporalDuration(value));
+}
+
+export function epochMs(name: string, value: Time): number {
+  const ms = isDate(value) ? value.getTime() : value?.epochMilliseconds;
+  if (!Number.isFinite(ms)) throw new TypeError(`${name} must be a valid Date, a Temporal.Instant or a Temporal.ZonedDateTime, not ${value}`);
+  return Math.max(ms, 1e12); // the gateway would take a much smaller time for one in seconds
 }
 
 /** A misspelled option would otherwise be ignored. */

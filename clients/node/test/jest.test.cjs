@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs under Jest without any configuration. A local server stands for the real gateway, which no test job may reach.
-/* global require, process, test, expect, AbortController, Buffer */
+/* global require, process, test, expect, AbortController, Buffer, Temporal */
 /* eslint-disable @typescript-eslint/no-require-imports */
 const { once } = require("node:events");
 const http = require("node:http");
@@ -25,6 +25,8 @@ test("queues and tasks that are made at import use the node of each test", async
     const worker = app.work({ signal: stop.signal });
     const value = { at: new Date(), list: [Buffer.from("x")] };
     expect(await (await echo.send(value)).result({ timeout: "60s" })).toEqual(value);
+    const day = await echo.options({ delay: Temporal.Duration.from("PT0.001S") }).send(Temporal.PlainDate.from("2030-01-02"));
+    expect((await day.result({ timeout: "60s" })).dayOfYear).toBe(2);
     stop.abort();
     await worker;
     await node.close();

@@ -177,7 +177,7 @@ await test("the next gateway of a list takes over", async () => {
   await new Queue("several", { url: `http://${await listen(failing)}, https://${await listen(silent)},${node.url}` }).send(1);
   assert.equal(tool("drmq-recv", "several -e"), "1\n");
   for (const server of [failing, silent]) {
-    server.close(); // which returns nothing in Node 18
+    server.close();
     server.closeAllConnections();
   }
 });

@@ -76,24 +76,6 @@ test("a worker notices a schedule that is removed while it is declared", async (
   assert.ok(isRemoved);
 });
 
-// It needs a process in which no AsyncLocalStorage has been used. From Node 24, such a store has never lasted.
-test("a store that the first handler enters stays, unlike that of a hook", { skip: parseInt(process.versions.node) >= 24 }, async (t) => {
-  const program = (hook: string, queue: string) => `
-    const { App } = require("drmq"), { AsyncLocalStorage } = require("node:async_hooks"), { equal } = require("node:assert/strict");
-    const [app, storage, stop] = [new App({ queue: "${queue}" }), new AsyncLocalStorage(), new AbortController()];
-    ${hook};
-    const task = app.task("use", { attempts: 1, keepResult: "1h" }, (value) => {
-      if (value) storage.enterWith(value);
-      if (value === "failed") throw new Error("no paper");
-      return storage.getStore();
-    });
-    app.work({ signal: stop.signal, log() {} });
-    task.send("${queue}").then((sent) => sent.result().catch(() => {})).then(() => task.send("")).then((sent) => sent.result())
-      .then((store) => equal(store, "${queue}")).finally(() => stop.abort());`;
-  for (const source of [program("", "stored"), program('app.afterJob(() => storage.enterWith("hook"))', "failed")])
-    assert.equal(await start(t, process.execPath, ["-e", source]).status, 0);
-});
-
 test("the attempts of a plain job without an id", () =>
   working((signal) => new Queue("plain").work((job) => assert.equal(job.isLastAttempt, true), { signal, attempts: 3, backoff: "1ms", log() {} }), async () => {
     const sent = await new Queue("plain").send(1);
