@@ -3,12 +3,13 @@
 // They come from the declarations that the compiler emits, which have the inferred types and omit what is marked as internal.
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { basename, resolve } from "node:path";
+import { dirname, resolve } from "node:path";
 
 const tools = resolve("build/typescript/node_modules");
 const ts = createRequire(import.meta.url)(`${tools}/typescript`);
 const read = (name) => JSON.parse(readFileSync(`clients/node/${name}`, "utf8"));
-const stem = (path) => basename(path).split(".")[0];
+/** Identifies a module by the path of its output, without the extension. */
+const stem = (...parts) => resolve("clients/node", ...parts).replace(/\.(d\.ts|js)$/, "");
 
 const modules = new Map();
 const { fileNames, options } = ts.parseJsonConfigFileContent(read("tsconfig.json"), ts.sys, resolve("clients/node"));
@@ -28,7 +29,7 @@ function find(module, name) {
   const statements = modules.get(module) ?? [];
   for (const node of statements) {
     const binding = node.moduleSpecifier && bindings(node).find((element) => nameOf(element) === name);
-    if (binding) return find(stem(node.moduleSpecifier.text), (binding.propertyName ?? binding.name).text);
+    if (binding) return find(stem(dirname(module), node.moduleSpecifier.text), (binding.propertyName ?? binding.name).text);
   }
   return statements.filter((node) => nameOf(node) === name);
 }

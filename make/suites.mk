@@ -109,7 +109,7 @@ check-sqs: product
 .PHONY: clients deps-clients check-clients
 clients: build/clients/built
 build/clients/built: make/clients.sh LICENSE \
-  $(wildcard $(addprefix clients/,python/*.toml python/*.md python/drmq/*.py python/drmq/*/*.py node/*.* node/src/*))
+  $(wildcard $(addprefix clients/,python/*.toml python/*.md python/drmq/*.py python/drmq/*/*.py node/*.* node/src/* node/src/*/*))
 	$(quiet)make/clients.sh && touch $@
 deps-clients: clients
 	@tests/clients/install.sh

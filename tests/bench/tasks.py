@@ -44,8 +44,8 @@ def drain(node, worker, count):
 def measure(tree, command):
     os.environ["PATH"] = f"{tree}/build/bin:{os.environ['PATH']}"
     with tempfile.TemporaryDirectory() as directory, TemporaryNode("--set=log.segment_size=64M") as node:
-        subprocess.run(["esbuild", *tree.glob("clients/node/src/*.ts"), "--format=cjs", "--platform=node",
-                        "--target=node18", "--log-level=error", f"--outdir={directory}"], check=True)
+        subprocess.run(["esbuild", *tree.glob("clients/node/src/**/*.ts"), "--format=cjs", "--platform=node",
+                        "--target=node26", "--log-level=error", f"--outdir={directory}"], check=True)
         Path(directory, "app.py").write_text('import drmq\n(app := drmq.App()).task(name="shop.empty")(lambda: None)')
         Path(directory, "app.cjs").write_text('(exports.app = new (require("./").App)()).task("shop.empty", () => {});')
         node.queue("tasks")._create()

@@ -44,8 +44,8 @@ def comment(text: str) -> None:
 def new_cluster() -> Iterator[Cluster]:
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="model.")))
-        sources = (TREE / "clients/node/src").glob("*.ts")
-        subprocess.run(["esbuild", *sources, "--format=cjs", "--platform=node", "--target=node18",
+        sources = (TREE / "clients/node/src").rglob("*.ts")
+        subprocess.run(["esbuild", *sources, "--format=cjs", "--platform=node", "--target=node26",
                         "--log-level=error", f"--outdir={directory}/node"], check=True)
         cluster = Machine.cluster = stack.enter_context(Cluster(BUILD, directory).running())
         proxy = Machine.proxy = stack.enter_context(Proxy(cluster).running())

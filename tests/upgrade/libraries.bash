@@ -16,6 +16,8 @@ make_exceptions() {
                 'It checks the current sources, as tests/clients/node.bats does.'
         except current clients/node/test/work.test.mts 's/\["GatewayError", "Warning"\]/["GatewayError"]/' \
                 'It expects a warning before a send fails. Only older brokers let that send succeed.'
+        except current clients/node/test/pace.test.cjs 's|\.\./worker\.js|../worker/worker.js|' \
+                'It loads a private module by its path.'
 
         # These cases imitate a program older than the release, which need not work.
         leave_out '*' tests/clients/outbox/test_outbox.py a_replacing_row_is_recognized_before_the_feature_level_rises

@@ -2,41 +2,31 @@
 // An application's named tasks, and the running of their jobs.
 import { AsyncLocalStorage } from "node:async_hooks";
 import { inspect } from "node:util";
-import { STARTER, SUMMARY_HEADER, runStarter } from "./batch.js";
-import { Client, type QueueOptions, type ScheduleOptions, type SendOptions, capturing } from "./client.js";
-import { type Class, Codec } from "./codec.js";
-import { type DeadCallback, OnDead } from "./dead.js";
-import { DrmqError, PermanentFailure } from "./errors.js";
-import { Forwarder } from "./forwarder.js";
-import { guarded } from "./handlers.js";
-import { type AroundJob, ProcessHooks, inOwnScope, runAround } from "./hooks.js";
-import { type Job, type Outcome, type Policy, type RetryOptions, type RunningJob, UnknownTask, policyOf } from "./job.js";
-import { type Performer, workHere } from "./local.js";
-import { type FailedJob, type QueueCounts, counts, failed, ping } from "./monitor.js";
-import { NAME_RULE, type OutboxPool, isQueueName } from "./outbox.js";
-import type { Manifest } from "./pipe.js";
-import { type Schedules, addSchedule, declareSchedules, newSchedules } from "./schedules.js";
+import { type Class, Codec } from "./base/codec.js";
+import { DrmqError, PermanentFailure } from "./base/errors.js";
+import { type Duration, type Limits, type QueueLimits, encode, limitsOf, printable } from "./base/values.js";
+import { STARTER, SUMMARY_HEADER, runStarter } from "./jobs/batch.js";
+import { Client, type QueueOptions, type ScheduleOptions, type SendOptions, capturing } from "./jobs/client.js";
+import { guarded } from "./jobs/handlers.js";
+import { type AroundJob, ProcessHooks, inOwnScope, runAround } from "./jobs/hooks.js";
+import { type Outcome, type Performer, type RunningJob, type TaskJob, UnknownTask } from "./jobs/job.js";
+import { type FailedJob, type QueueCounts, counts, failed, ping } from "./jobs/monitor.js";
+import { ATTEMPTS, BACKOFF, DEFAULT_POLICY, type Policy, type RetryOptions, policyOf } from "./jobs/policy.js";
+import { type Schedules, addSchedule, declareSchedules, newSchedules } from "./jobs/schedules.js";
+import { type Headers, traced } from "./jobs/trace.js";
+import { type DeadCallback, OnDead } from "./worker/dead.js";
+import { workHere } from "./worker/local.js";
+import type { Manifest } from "./worker/pipe.js";
+import type { Source, WorkerOptions } from "./worker/worker.js";
+import { Forwarder } from "./outbox/forwarder.js";
+import { NAME_RULE, type OutboxPool, isQueueName } from "./outbox/outbox.js";
 import { Task } from "./task.js";
-import { type Headers, traced } from "./trace.js";
-import { type Duration, type Limits, type QueueLimits, encode, limitsOf, printable } from "./values.js";
-import type { Source, WorkerOptions } from "./worker.js";
-
-// Together these retry a job for about a day.
-const ATTEMPTS = 35;
-const BACKOFF = ["2s", "1h"] as const;
-/** Also applies to a job whose task is unknown, because a newer worker may know it. */
-export const DEFAULT_POLICY: Policy = { ...policyOf({ backoff: BACKOFF, timeout: "30min" }), attempts: ATTEMPTS };
 
 /** @internal */
 export const SERVICE = Symbol.for("drmq.service");
 export const runningJobs = new AsyncLocalStorage<RunningJob>();
 
 export type Service = Performer & { manifest: Manifest; hooks: ProcessHooks; outbox?: OutboxPool };
-/** The running job of a task, which hooks and `currentJob` provide. */
-export type TaskJob = Job<unknown> & {
-  /** The name of the job's task. */
-  readonly task: string;
-};
 
 /** The options of `new App()`. */
 export interface AppOptions extends QueueOptions {

@@ -7,17 +7,17 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
 import { Worker as Thread } from "node:worker_threads";
+import { type Message, RELEASE, RunningJob } from "./jobs/job.js";
+import { STOP_SIGNALS, onSignalToAll, watchPrograms } from "./jobs/programs.js";
+import { flushSpans } from "./jobs/trace.js";
+import { killFamily } from "./worker/family.js";
+import { type ChildOptions, type Order, type Report, clock, readLines } from "./worker/pipe.js";
+import { AHEAD_MS } from "./worker/worker.js";
 import { SERVICE, type Service, findApp, runningJobs } from "./app.js";
-import { killFamily } from "./family.js";
-import { type Message, RELEASE, RunningJob } from "./job.js";
-import { type ChildOptions, type Order, type Report, clock, readLines } from "./pipe.js";
-import { STOP_SIGNALS, onSignalToAll, watchPrograms } from "./programs.js";
-import { flushSpans } from "./trace.js";
-import { AHEAD_MS } from "./worker.js";
 
 // In a thread, because a handler may never return to the event loop.
 const WATCH_PARENT = `const { workerData: parent } = require("node:worker_threads");
-  setInterval(() => process.ppid === parent || require(${JSON.stringify(join(__dirname, "family.js"))}).killFamily(process.pid), 200);`;
+  setInterval(() => process.ppid === parent || require(${JSON.stringify(join(__dirname, "worker/family.js"))}).killFamily(process.pid), 200);`;
 
 const [settings, parent] = process.argv.splice(2);
 const { file, concurrency, maxMemory }: ChildOptions = JSON.parse(settings);

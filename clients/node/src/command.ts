@@ -5,15 +5,15 @@ import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
+import { DrmqError, Interrupted } from "./base/errors.js";
+import { milliseconds, printable, withoutSecrets } from "./base/values.js";
+import { declareSchedules, reconcile } from "./jobs/schedules.js";
+import { containerWarnings } from "./worker/container.js";
+import { LOADING, STOPPING, type State, answerProbes, notifySystemd } from "./worker/health.js";
+import { Pool } from "./worker/pool.js";
+import { LEASE_RANGE, Worker } from "./worker/worker.js";
 import { SERVICE, findApp, selectSources } from "./app.js";
-import { containerWarnings } from "./container.js";
-import { DrmqError, Interrupted } from "./errors.js";
-import { LOADING, STOPPING, type State, answerProbes, notifySystemd } from "./health.js";
 import { parseOrder, runOrder, superviseForwarder } from "./outbox-command.js";
-import { Pool } from "./pool.js";
-import { declareSchedules, reconcile } from "./schedules.js";
-import { milliseconds, printable, withoutSecrets } from "./values.js";
-import { LEASE_RANGE, Worker } from "./worker.js";
 
 const HELP = `Usage: drmq-tasks-node [OPTION...] FILE
 

@@ -5,13 +5,13 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
+import { DrmqError } from "./base/errors.js";
+import { encode } from "./base/values.js";
+import { LOADING, type ProbeAddress, STOPPING, type State, answerProbes, notifySystemd } from "./worker/health.js";
+import { CLAIM_MS, Forwarder, LATE_MS, describe, summarize, unicodeEscape } from "./outbox/forwarder.js";
+import { type OutboxPool, VERSION } from "./outbox/outbox.js";
+import { Database, NOW, SCHEMA } from "./outbox/table.js";
 import { SERVICE, findApp } from "./app.js";
-import { DrmqError } from "./errors.js";
-import { CLAIM_MS, Forwarder, LATE_MS, describe, summarize, unicodeEscape } from "./forwarder.js";
-import { LOADING, type ProbeAddress, STOPPING, type State, answerProbes, notifySystemd } from "./health.js";
-import { Database, NOW, SCHEMA } from "./outbox-table.js";
-import { type OutboxPool, VERSION } from "./outbox.js";
-import { encode } from "./values.js";
 
 const HEALTH_MS = 100;
 

@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // A queue of plain JSON jobs, with one handler for all of them.
-import { Client, type NewJob, type QueueOptions, type ScheduleOptions, type SendOptions } from "./client.js";
-import { checkHandler, guarded } from "./handlers.js";
-import { CLIENT, type Job, type RetryOptions, type RunningJob, policyOf } from "./job.js";
-import { workHere } from "./local.js";
-import { type FailedJob, type QueueCounts, counts, failed, ping } from "./monitor.js";
-import { type SentJob, jobName, sentJob } from "./results.js";
-import { traced } from "./trace.js";
-import { type Limits, type QueueLimits, limitsOf } from "./values.js";
-import type { WorkerOptions } from "./worker.js";
+import { type Limits, type QueueLimits, limitsOf } from "./base/values.js";
+import { Client, type NewJob, type QueueOptions, type ScheduleOptions, type SendOptions } from "./jobs/client.js";
+import { checkHandler, guarded } from "./jobs/handlers.js";
+import { CLIENT, type Job, type RunningJob } from "./jobs/job.js";
+import { type FailedJob, type QueueCounts, counts, failed, ping } from "./jobs/monitor.js";
+import { type RetryOptions, policyOf } from "./jobs/policy.js";
+import { type SentJob, jobName, sentJob } from "./jobs/results.js";
+import { traced } from "./jobs/trace.js";
+import { workHere } from "./worker/local.js";
+import type { WorkerOptions } from "./worker/worker.js";
 
 /** A function that runs a job. If it throws, the attempt fails. It cannot be a generator function, and gets no `done` callback. */
 export type Handler<Data, Result> = (job: Job<Data>) => Result | Promise<Result>;

@@ -1,18 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sends the jobs of one task: singly, after the current job, or as a batch.
 import { randomUUID } from "node:crypto";
-import { type BatchSummary, STARTER, type SentBatch, outboxBatch, prepareBatch, sentBatch } from "./batch.js";
-import { type Client, type NewJob, type NewMessage, type ScheduleOptions, type SendOptions, capturedApps, capturing } from "./client.js";
-import type { Codec } from "./codec.js";
-import { TEMPLATE, type Template } from "./dead.js";
-import { GatewayError } from "./errors.js";
-import type { RunningJob } from "./job.js";
-import type { Performer } from "./local.js";
-import { type Connection, type OutboxPool, hasRow, insertRows } from "./outbox.js";
-import { type SentJob, checkId, isPosition, jobName, otherTask, sentJob } from "./results.js";
-import { type Headers, traceHeaders, traced } from "./trace.js";
-import type { Transaction } from "./transactions.js";
-import { type Duration, KEEP_MS_MAX, asId, encode, milliseconds, rejectOptions } from "./values.js";
+import type { Codec } from "./base/codec.js";
+import { GatewayError } from "./base/errors.js";
+import { type Duration, KEEP_MS_MAX, asId, encode, milliseconds, rejectOptions } from "./base/values.js";
+import { type BatchSummary, STARTER, type SentBatch, outboxBatch, prepareBatch, sentBatch } from "./jobs/batch.js";
+import { type Client, type NewJob, type NewMessage, type ScheduleOptions, type SendOptions, type Template, capturedApps, capturing } from "./jobs/client.js";
+import type { Performer, RunningJob } from "./jobs/job.js";
+import { type SentJob, checkId, isPosition, jobName, otherTask, sentJob } from "./jobs/results.js";
+import { type Headers, traceHeaders, traced } from "./jobs/trace.js";
+import { TEMPLATE } from "./worker/dead.js";
+import { type Connection, type OutboxPool, hasRow, insertRows } from "./outbox/outbox.js";
+import type { Transaction } from "./outbox/transactions.js";
 
 const BATCH_KEEP_MS = 7 * 86_400_000;
 const NO_CONNECTION = "Chains, callbacks and schedules take no connection. Send a task that starts them";

@@ -9,13 +9,13 @@ import type { Server } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { testUrls } from "./client.js";
-import { DrmqError } from "./errors.js";
-import { Gateway } from "./gateway.js";
+import { DrmqError } from "./base/errors.js";
+import { Gateway } from "./base/gateway.js";
+import { testUrls } from "./jobs/client.js";
+import { empty, takeTurn } from "./testing/server.js";
 import { Queue } from "./queue.js";
-import { empty, takeTurn } from "./test-server.js";
 
-export { type Capture, type CapturedJob, startCapture } from "./capture.js";
+export { type Capture, type CapturedJob, startCapture } from "./testing/capture.js";
 
 const START_MS = 30_000;
 // This shell cleans up when its input ends, so also if a signal ends the tests. Each line lists the running programs.

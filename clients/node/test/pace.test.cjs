@@ -6,7 +6,7 @@ const assert = require("node:assert/strict");
 const { join } = require("node:path");
 const { performance } = require("node:perf_hooks");
 const { it } = require("node:test");
-const { HeldJob, Worker } = require(join(require.resolve("drmq"), "../worker.js"));
+const { HeldJob, Worker } = require(join(require.resolve("drmq"), "../worker/worker.js"));
 
 for (const [atOnce, idleMs, expected] of [[1, 0, 100], [1, 1000, 100], [100, 0, 5000]]) {
   it(`fetches ${expected} jobs of 1 ms if ${atOnce} run at once, with pauses of ${idleMs} ms`, (t) => {

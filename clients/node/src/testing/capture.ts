@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // For unit tests: takes the place of the gateway, so that all the checks of a real send still apply.
+import { Codec } from "../base/codec.js";
+import { DrmqError } from "../base/errors.js";
+import type { Call, Gateway } from "../base/gateway.js";
+import { encode, rejectOptions } from "../base/values.js";
+import type { BatchSummary } from "../jobs/batch.js";
+import { type Client, type NewMessage, capturedApps, capturing } from "../jobs/client.js";
+import { type Message as Delivery, type Outcome, type Performer, type Progress, RunningJob } from "../jobs/job.js";
+import { callbackFor } from "../worker/dead.js";
 import { Backlog, Entry } from "./backlog.js";
-import type { BatchSummary } from "./batch.js";
-import { type Client, type NewMessage, capturedApps, capturing } from "./client.js";
-import { Codec } from "./codec.js";
-import { callbackFor } from "./dead.js";
-import { DrmqError } from "./errors.js";
-import type { Call, Gateway } from "./gateway.js";
-import { type Message as Delivery, type Outcome, type Progress, RunningJob } from "./job.js";
-import type { Performer } from "./local.js";
-import { encode, rejectOptions } from "./values.js";
 
 /** A job that a capture has recorded. */
 export interface CapturedJob {

@@ -5,8 +5,8 @@
 // reports its end through a callback, which this library does not pass. The number of parameters does not identify such
 // a handler, because a parameter may be unused or optional, so its source is examined. In doubt, a handler only gets
 // a warning. That includes every callback with an unusual name, because a minifier reuses names in inner functions.
-import { PermanentFailure } from "./errors.js";
-import { warnOnce } from "./values.js";
+import { PermanentFailure } from "../base/errors.js";
+import { warnOnce } from "../base/values.js";
 
 type AnyHandler = (...args: never[]) => unknown;
 /** It applies if the handler gets at most `count` arguments. Unless it is certain, a returned promise disproves it. */

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads the state of a sent job, and waits for its result.
 import { setTimeout as sleep } from "node:timers/promises";
+import { DrmqError, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout, isRetriable } from "../base/errors.js";
+import { type Call, POLL_MS, RESPONSE_MS, backoff } from "../base/gateway.js";
+import { type Bytes, type Duration, asText, decodeResult, decodeText, encode, milliseconds, ownText, rejectOptions, unstored } from "../base/values.js";
 import { type Client, SOCKETS_MAX, topicPath } from "./client.js";
-import { DrmqError, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout, isRetriable } from "./errors.js";
-import { type Call, POLL_MS, RESPONSE_MS, backoff } from "./gateway.js";
-import { type Bytes, type Duration, asText, decodeResult, decodeText, encode, milliseconds, ownText, rejectOptions, unstored } from "./values.js";
 
 // Further callers poll without waiting, so that connections stay free.
 const LONG_POLLS_MAX = SOCKETS_MAX / 2;

@@ -4,9 +4,9 @@
 import { randomUUID } from "node:crypto";
 import type { EventEmitter } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type NewMessage, capturing } from "./client.js";
+import { encode, withoutSecrets } from "../base/values.js";
+import { type NewMessage, capturing } from "../jobs/client.js";
 import { type Connection, type Transaction, hasCommitted, sessionOf } from "./transactions.js";
-import { encode, withoutSecrets } from "./values.js";
 
 const ID_BYTES_MAX = 255;
 const READ_MS = 5000;

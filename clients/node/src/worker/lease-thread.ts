@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { join } from "node:path";
 import { Worker as Thread, parentPort, workerData } from "node:worker_threads";
-import { GatewayError } from "./errors.js";
+import { GatewayError } from "../base/errors.js";
 import { type Keeper, type KeeperEvent, type KeeperOptions, LeaseKeeper } from "./leases.js";
 
 type Reply = { call?: number; value?: unknown; error?: Pick<GatewayError, "message" | "status" | "problem" | "retriable"> };

@@ -2,8 +2,8 @@
 // The hooks around each job, and those for the start and the end of a process.
 import { AsyncResource } from "node:async_hooks";
 import { inspect } from "node:util";
-import type { TaskJob } from "./app.js";
-import { DrmqError } from "./errors.js";
+import { DrmqError } from "../base/errors.js";
+import type { TaskJob } from "./job.js";
 
 /** It must call `run` once, which runs the later hooks and the handler. */
 export type AroundJob = (job: TaskJob, run: () => Promise<unknown>) => unknown;

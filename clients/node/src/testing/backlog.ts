@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // The jobs that a capture has yet to run, and the results of those that it has run.
-import { type BatchSummary, SUMMARY_HEADER } from "./batch.js";
+import { GatewayError } from "../base/errors.js";
+import { BATCH_HEADER, KEEP_HEADER, encode } from "../base/values.js";
+import { type BatchSummary, SUMMARY_HEADER } from "../jobs/batch.js";
+import type { NewMessage } from "../jobs/client.js";
+import type { Message, RunningJob } from "../jobs/job.js";
 import type { CapturedJob } from "./capture.js";
-import type { NewMessage } from "./client.js";
-import { GatewayError } from "./errors.js";
-import type { Message, RunningJob } from "./job.js";
-import { BATCH_HEADER, KEEP_HEADER, encode } from "./values.js";
 
 type Result = { state: "done" | "gone" | "dead" | "cancelled"; value?: string; error?: string };
 type OpenBatch = { id: string; queue: string; group: string; entries: Entry[]; callbacks: Entry[]; pending: number };

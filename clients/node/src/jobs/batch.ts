@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sends batches, and reads their state and results. The gateway counts the jobs and sends the callback.
 import { setTimeout as sleep } from "node:timers/promises";
+import { DrmqError, GatewayError, PermanentFailure, ResultTimeout } from "../base/errors.js";
+import { decodeResult, decodeText, encode, milliseconds, takeBatch, unstored } from "../base/values.js";
 import { type Client, type NewMessage, REQUEST_BYTES, topicPath } from "./client.js";
-import { DrmqError, GatewayError, PermanentFailure, ResultTimeout } from "./errors.js";
 import { type ResultReply, type SentJob, type WaitOptions, awaitEnd, cancelJobs } from "./results.js";
-import { decodeResult, decodeText, encode, milliseconds, takeBatch, unstored } from "./values.js";
 
 export const SUMMARY_HEADER = "drmq-batch-summary";
 /** The task that every worker has, with which a batch passes through the outbox. */

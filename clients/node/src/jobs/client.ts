@@ -2,14 +2,13 @@
 // The connection of a Queue or an App, and the sending of jobs.
 import { randomUUID } from "node:crypto";
 import { resolve } from "node:path";
-import type { Codec } from "./codec.js";
-import { GatewayError, ignoring } from "./errors.js";
-import { type Address, type Call, Gateway } from "./gateway.js";
-import type { RunningJob } from "./job.js";
-import type { Performer } from "./local.js";
+import type { Codec } from "../base/codec.js";
+import { GatewayError, ignoring } from "../base/errors.js";
+import { type Address, type Call, Gateway } from "../base/gateway.js";
+import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, type Time, asId, asText, encode, encodeData, epochMs, isTime, milliseconds, rejectOptions, takeBatch, warnOnce } from "../base/values.js";
+import type { Performer, RunningJob } from "./job.js";
 import type { Sent } from "./results.js";
 import { type Headers, traceHeaders } from "./trace.js";
-import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, type Time, asId, asText, encode, encodeData, epochMs, isTime, milliseconds, rejectOptions, takeBatch, warnOnce } from "./values.js";
 
 export const REQUEST_BYTES = 1 << 20;
 export const SOCKETS_MAX = 128;
@@ -91,6 +90,9 @@ export interface ScheduleOptions extends Pick<SendOptions, "key" | "priority" | 
 /** A job as the gateway takes it. */
 export type NewMessage = { value: string; dedup_id?: string; replace?: true; key?: string; priority?: number; headers?: object } &
   Partial<Record<"delay_ms" | "deliver_at_ms" | "ttl_ms" | "expires_at_ms" | "max_wait_ms", number>>;
+
+/** The message of an onDead callback, with null as its first argument. */
+export type Template = NewMessage & { topic: string };
 
 const connect = (address: Address) => ({ address, gateway: new Gateway(address, SOCKETS_MAX), created: new Map<string, Promise<void>>() });
 export const topicPath = (topic: string) => `/topics/${encodeURIComponent(topic)}`;

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The onDead callbacks of an App, and their argument. letters.ts sends them.
-import type { NewMessage } from "./client.js";
-import type { Codec } from "./codec.js";
-import type { Message } from "./job.js";
-import { PARENT_HEADER, encode } from "./values.js";
+import type { Codec } from "../base/codec.js";
+import { PARENT_HEADER, encode } from "../base/values.js";
+import type { Template } from "../jobs/client.js";
+import type { Message } from "../jobs/job.js";
 
 const DEAD_TYPE = "drmq.dead";
 const HEADERS_MAX = 1000; // the gateway's limit for a job
@@ -13,8 +13,6 @@ const TRACE_HEADERS = ["traceparent", "tracestate"];
 /** @internal */
 export const TEMPLATE = Symbol("template");
 
-/** The message of a callback, with null as its first argument. */
-export type Template = NewMessage & { topic: string };
 /** An item of the gateway's list of dead letters. */
 export type Letter = Pick<Message, "partition" | "offset" | "value" | "headers"> &
   { id?: string | null; error?: string | null; stderr?: string | null; attempts: number; origin: { partition: number; offset: number } };

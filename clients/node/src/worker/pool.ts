@@ -10,13 +10,13 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { DEFAULT_POLICY } from "./app.js";
-import { DrmqError } from "./errors.js";
+import { DrmqError } from "../base/errors.js";
+import { backoff } from "../base/gateway.js";
+import { RELEASE, failure } from "../jobs/job.js";
+import { DEFAULT_POLICY, type Policy } from "../jobs/policy.js";
+import { isStop } from "../jobs/programs.js";
 import { hasPrograms, killFamily } from "./family.js";
-import { backoff } from "./gateway.js";
-import { type Policy, RELEASE, failure } from "./job.js";
 import { type ChildOptions, type Manifest, type Order, type Report, clock, readLines } from "./pipe.js";
-import { isStop } from "./programs.js";
 import { taskOf } from "./runs.js";
 import { AHEAD_MS, type HeldJob, type Runner, type Worker } from "./worker.js";
 
@@ -56,7 +56,7 @@ class Child {
   end?: { reason: string; ticket: number | null };
 
   constructor({ file, concurrency, maxMemory }: ChildOptions) {
-    const args = [...process.execArgv, join(__dirname, "child.js"), JSON.stringify({ file, concurrency, maxMemory }), String(process.pid)];
+    const args = [...process.execArgv, join(__dirname, "../child.js"), JSON.stringify({ file, concurrency, maxMemory }), String(process.pid)];
     this.process = spawn(process.execPath, args, { stdio: ["ignore", "inherit", "inherit", "pipe", "pipe"], detached: true });
     this.process.on("error", (error) => (this.end = { reason: `could not start: ${error.message}`, ticket: null }));
     this.process.on("exit", () => this.kill()); // the processes that its handlers have left behind

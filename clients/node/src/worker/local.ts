@@ -1,16 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs a worker's jobs in this process.
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { Client } from "./client.js";
-import type { Template } from "./dead.js";
-import { type Outcome, type Policy, RELEASE, RunningJob, failure } from "./job.js";
+import { type Outcome, type Performer, RELEASE, RunningJob, failure } from "../jobs/job.js";
+import type { Policy } from "../jobs/policy.js";
 import { AHEAD_MS, type HeldJob, type Runner, type Source, Worker, type WorkerOptions } from "./worker.js";
 
 // An event loop that is blocked for the time limit, or else for this long, is taken to hang, and its leases run out.
 const BLOCKED_MS = 300_000;
-
-/** The code that runs jobs. `perform` never throws, and sets the job's policy before it calls the handler. */
-export type Performer = { client: Client; perform(job: RunningJob): Promise<Outcome>; onDead?(task: string): Template | null };
 
 class LocalRunner implements Runner {
   readonly #running = new Map<HeldJob, RunningJob>();

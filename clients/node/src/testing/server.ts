@@ -3,9 +3,9 @@
 import { once } from "node:events";
 import { type Server, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import { testServer } from "./client.js";
-import { DrmqError, ignoring } from "./errors.js";
-import { Gateway } from "./gateway.js";
+import { DrmqError, ignoring } from "../base/errors.js";
+import { Gateway } from "../base/gateway.js";
+import { testServer } from "../jobs/client.js";
 
 /** This topic marks a node whose data belongs to tests. Only an empty node gets it. */
 const MARK = "drmq-test-server";

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The schedules that an App defines with its tasks. Each is named APP.TASK, and has the App's name in a header.
 import { createHash } from "node:crypto";
+import { DrmqError, GatewayError, isRetriable } from "../base/errors.js";
+import { type Address, backoff } from "../base/gateway.js";
+import { APP_HEADER, encode, isTemporalDuration, milliseconds } from "../base/values.js";
 import { Client, type ScheduleOptions } from "./client.js";
-import { DrmqError, GatewayError, isRetriable } from "./errors.js";
-import { type Address, backoff } from "./gateway.js";
-import { APP_HEADER, encode, isTemporalDuration, milliseconds } from "./values.js";
 
 const NAME_MAX = 249;
 const CHECK_MS = 60_000;

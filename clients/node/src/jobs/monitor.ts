@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads a queue's counts and its dead letters, for an application's own status pages.
+import { DrmqError, GatewayError, ignoring, isRetriable } from "../base/errors.js";
+import { parseData, rejectOptions } from "../base/values.js";
 import { type Client, capturing, topicPath } from "./client.js";
-import { DrmqError, GatewayError, ignoring, isRetriable } from "./errors.js";
-import { parseData, rejectOptions } from "./values.js";
 
 const PAGE_MAX = 1000;
 

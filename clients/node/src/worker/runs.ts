@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // How a job appears in the log and in the history of runs: its task, its times, and the job that it came from.
-import type { Outcome } from "./job.js";
-import { PARENT_HEADER, SCHEDULE_HEADER, TASK_HEADER, encode } from "./values.js";
+import { PARENT_HEADER, SCHEDULE_HEADER, TASK_HEADER, encode } from "../base/values.js";
+import type { Outcome } from "../jobs/job.js";
 import type { HeldJob } from "./worker.js";
 
 const NAME_MAX = 255;

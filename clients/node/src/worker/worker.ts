@@ -6,17 +6,18 @@
 // other job an attempt if it ends this worker too.
 import { hostname } from "node:os";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
-import type { Template } from "./dead.js";
-import { GatewayError, Interrupted, isRetriable } from "./errors.js";
-import { type Address, Gateway, backoff } from "./gateway.js";
-import { type Message, type Outcome, type Policy, RELEASE, RESULT_BYTES_MAX, failure } from "./job.js";
+import { GatewayError, Interrupted, isRetriable } from "../base/errors.js";
+import { type Address, Gateway, backoff } from "../base/gateway.js";
+import { APP_HEADER, type Duration, type Limits, SCHEDULE_HEADER, encode, milliseconds, rejectOptions, takeBatch, printable } from "../base/values.js";
+import type { Template } from "../jobs/client.js";
+import { type Message, type Outcome, RELEASE, RESULT_BYTES_MAX, failure } from "../jobs/job.js";
+import type { Policy } from "../jobs/policy.js";
+import { watchPrograms } from "../jobs/programs.js";
 import { keeperInThread } from "./lease-thread.js";
 import { CONNECTING, type Keeper, type KeeperEvent, LEASES_MAX, LeaseKeeper, type Received } from "./leases.js";
 import { LetterReader } from "./letters.js";
 import { Pace } from "./pace.js";
-import { watchPrograms } from "./programs.js";
 import { endOf, nameOf, runsField } from "./runs.js";
-import { APP_HEADER, type Duration, type Limits, SCHEDULE_HEADER, encode, milliseconds, rejectOptions, takeBatch, printable } from "./values.js";
 
 export const LEASE_RANGE = [1000, 12 * 3_600_000] as const;
 // A worker fetches the jobs for this much time ahead, or for two requests if those are slow. It returns jobs that have

@@ -1,22 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 // A job as its handler sees it, and the outcome of running it.
 import { inspect, types } from "node:util";
-import type { Client, NewMessage, SendOptions } from "./client.js";
-import type { Class } from "./codec.js";
-import { DrmqError, PermanentFailure, Retry, Snooze, SoftTimeout } from "./errors.js";
+import { DrmqError, PermanentFailure, Retry, Snooze, SoftTimeout } from "../base/errors.js";
+import { BATCH_HEADER, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, SCHEDULE_HEADER, UNSTORED, encode, encodeData, parseData, warnOnce } from "../base/values.js";
+import type { Client, NewMessage, SendOptions, Template } from "./client.js";
+import { type Policy, delayOf } from "./policy.js";
 import { isFromStop, signalsAreKnown } from "./programs.js";
-import type { Queue } from "./queue.js";
 import { describe } from "./reason.js";
 import type { Headers } from "./trace.js";
-import { BATCH_HEADER, DELAY_MS_MAX, type Duration, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, SCHEDULE_HEADER, UNSTORED, encode, encodeData, isTemporalDuration, milliseconds, parseData, warnOnce } from "./values.js";
 
 export const RESULT_BYTES_MAX = 200_000;
 const PROGRESS_BYTES_MAX = 1024;
-const TIMER_MS_MAX = 24 * 86_400_000; // setTimeout fires at once from 2 ** 31
 const PROGRESS_MS = 100;
 export const DECLINE_MS_MAX = 60_000;
-// Few steps, so that failed jobs can still share a request.
-const JITTER = [0.9, 0.95, 1, 1.05, 1.1];
 
 /** @internal */
 export const CLIENT = Symbol("client");
@@ -31,6 +27,18 @@ export type Progress = {
   message?: string;
   [other: string]: unknown;
 };
+
+/** The part of a `Queue` that `Job.chain` needs. */
+export interface Destination<Data> {
+  /** The name of the queue's topic. */
+  readonly name: string;
+  /** The consumer group of the workers. */
+  readonly group: string;
+  /** @internal */
+  readonly [CLIENT]: Client;
+  /** Stores a job, whose data is sent as JSON. */
+  send(data: Data): unknown;
+}
 
 /** A running job. The handler of a plain queue gets it as its argument, and a task from `currentJob`. */
 export interface Job<Data> {
@@ -59,21 +67,14 @@ export interface Job<Data> {
   /** Reports up to 1024 bytes of JSON to the sender and the dashboard. It is cheap to call often. */
   progress(progress: Progress): void;
   /** Sends a further job if this one succeeds, atomically with its acknowledgement. */
-  chain<Next>(queue: Queue<Next, unknown>, data: Next, options?: SendOptions): void;
+  chain<Next>(queue: Destination<Next>, data: Next, options?: SendOptions): void;
 }
 
-/** The time limit of an attempt, and the delays between attempts. */
-export interface RetryOptions {
-  /** A constant delay between attempts, or the first and the longest of delays that double. */
-  backoff?: Duration | readonly [first: Duration, longest: Duration];
-  /** Other delays for some classes of errors. The first match applies. */
-  delays?: Iterable<readonly [Class<unknown>, Duration]>;
-  /** An attempt fails after this time. null means no limit. */
-  timeout?: Duration | null;
-}
-
-/** Times are in milliseconds. An absent field uses the group's setting. The broker enforces `groupAttempts`. */
-export type Policy = { attempts?: number; backoff?: number[]; delays?: [Class<unknown>, number][]; timeout?: number; softTimeout?: number; groupAttempts?: number };
+/** The running job of a task, which hooks and `currentJob` provide. */
+export type TaskJob = Job<unknown> & {
+  /** The name of the job's task. */
+  readonly task: string;
+};
 
 export interface Message {
   partition: number;
@@ -102,32 +103,8 @@ export type Outcome = {
 };
 export const RELEASE: Outcome = { route: "release" };
 
-export function policyOf({ backoff, delays = [], timeout }: RetryOptions, softTimeout?: Duration | null): Policy {
-  const [hard, soft] = Object.entries({ timeout, softTimeout }).map(([name, time]) => (time === undefined || time === null ? undefined : milliseconds(name, time, 1)));
-  if (soft && hard && soft >= hard) throw new RangeError(`softTimeout must be shorter than timeout, which is ${hard / 1000} s`);
-  if (soft && soft > TIMER_MS_MAX) throw new RangeError("softTimeout must be at most 24 days");
-  const range = backoff === undefined ? undefined : (typeof backoff === "object" && !isTemporalDuration(backoff) ? backoff : [backoff, backoff]);
-  const ms = range?.map((delay) => milliseconds("backoff", delay, 0, DELAY_MS_MAX));
-  if (ms && !(ms.length === 2 && ms[0] <= ms[1])) throw new RangeError("backoff must be one delay, or the first and the longest");
-  return {
-    backoff: ms,
-    delays: [...delays].map(([type, delay]) => {
-      if (typeof type !== "function") throw new TypeError("delays must be pairs of a class and a duration");
-      return [type, milliseconds("delays", delay, 0, DELAY_MS_MAX)];
-    }),
-    timeout: hard,
-    softTimeout: soft,
-  };
-}
-
-function delayOf({ backoff, delays }: Policy, attempt: number, error: unknown): number | undefined {
-  const own = (error instanceof Retry ? error.after : undefined) ?? delays?.find(([type]) => error instanceof type)?.[1];
-  if (own !== undefined || !backoff) return own;
-  const [first, longest] = backoff;
-  if (first === longest) return first;
-  const delay = Math.min(longest, first * 2 ** Math.min(attempt - 1, 40)) * JITTER[Math.floor(Math.random() * JITTER.length)];
-  return Math.min(DELAY_MS_MAX, Math.round(delay));
-}
+/** The code that runs jobs. `perform` never throws, and sets the job's policy before it calls the handler. */
+export type Performer = { client: Client; perform(job: RunningJob): Promise<Outcome>; onDead?(task: string): Template | null };
 
 /** This worker cannot run the job, but a newer one may. */
 export class UnknownTask extends DrmqError {}
@@ -237,7 +214,7 @@ export class RunningJob implements Job<unknown> {
     else state.timer ??= setTimeout(send, PROGRESS_MS).unref();
   };
 
-  readonly chain = <Next>(queue: Queue<Next, unknown>, data: Next, options: SendOptions = {}): void => {
+  readonly chain = <Next>(queue: Destination<Next>, data: Next, options: SendOptions = {}): void => {
     this.addFollowUp(queue[CLIENT], queue.name, queue[CLIENT].message({ ...options, data }));
   };
 

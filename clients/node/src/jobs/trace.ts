@@ -3,7 +3,7 @@
 //
 // Every 1.x version of @opentelemetry/api publishes the application's tracer and propagator in one global object. They
 // are read from there, so that this package imports nothing, and does no work unless tracing has been set up.
-import { Snooze } from "./errors.js";
+import { Snooze } from "../base/errors.js";
 
 /** The headers of a job, by name. */
 export type Headers = Record<string, string>;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Remembers where the rows of an outbox can be, by the numbered rules in clients/python/drmq/_outbox_tracker.py.
-import { BY_INDEX, type Database, type Raw, raw } from "./outbox-table.js";
 import { VERSION } from "./outbox.js";
+import { BY_INDEX, type Database, type Raw, raw } from "./table.js";
 
 const [FIRST, END] = [1n - 2n ** 63n, 2n ** 63n - 1n];
 const EVERYTHING = `{[${FIRST},${END})}`;

@@ -2,16 +2,16 @@
 // Moves the rows of the outbox to their queues, by the numbered rules in clients/python/drmq/_forwarder.py.
 import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Client, REQUEST_BYTES, topicPath, replacedTaskWarning } from "./client.js";
+import { GatewayError } from "../base/errors.js";
+import { backoff } from "../base/gateway.js";
+import { encode, withoutSecrets } from "../base/values.js";
+import { type Client, REQUEST_BYTES, topicPath, replacedTaskWarning } from "../jobs/client.js";
+import { otherTask } from "../jobs/results.js";
+import type { State } from "../worker/health.js";
 import { Election, FOLLOW_MS, REGISTER_MS, addSender, otherSenders, secret } from "./election.js";
-import { GatewayError } from "./errors.js";
-import { backoff } from "./gateway.js";
-import type { State } from "./health.js";
-import { BY_INDEX, Database, NOW, type Raw, lenient, raw } from "./outbox-table.js";
-import { Tracker } from "./outbox-tracker.js";
 import { JOB_BYTES_MAX, NAME_RULE, type OutboxPool, VERSION, WAKE_MS, isQueueName } from "./outbox.js";
-import { otherTask } from "./results.js";
-import { encode, withoutSecrets } from "./values.js";
+import { BY_INDEX, Database, NOW, type Raw, lenient, raw } from "./table.js";
+import { Tracker } from "./tracker.js";
 
 export const CLAIM_MS = 5000;
 export const LATE_MS = 60_000; // older rows are a backlog

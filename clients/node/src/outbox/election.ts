@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Decides which forwarder polls for which queue, by the rules in clients/python/drmq/_election.py.
 import { randomUUID } from "node:crypto";
-import { type Database, NOW, type Raw, UNSYNCED, raw } from "./outbox-table.js";
+import { type Database, NOW, type Raw, UNSYNCED, raw } from "./table.js";
 
 const [LEASE_MS, RENEW_MS, KEEP_MS] = [5000, 2000, 60_000];
 export const FOLLOW_MS = 250; // for each forwarder

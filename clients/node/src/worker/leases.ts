@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // A worker's requests to the gateway. A lease is extended from its receipt until its outcome is stored or it is dropped.
-import { GatewayError } from "./errors.js";
-import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS } from "./gateway.js";
-import type { Message } from "./job.js";
-import { encode } from "./values.js";
+import { GatewayError } from "../base/errors.js";
+import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS } from "../base/gateway.js";
+import { encode } from "../base/values.js";
+import type { Message } from "../jobs/job.js";
 
 export const LEASES_MAX = 1000; // in one request
 export const CONNECTING = "Connecting to the gateway";

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // What the supervised worker and its children tell each other, as lines of JSON.
 import type { Readable } from "node:stream";
-import type { Address } from "./gateway.js";
-import type { Message, Outcome, Policy } from "./job.js";
-import type { Schedules } from "./schedules.js";
+import type { Address } from "../base/gateway.js";
+import type { Message, Outcome } from "../jobs/job.js";
+import type { Policy } from "../jobs/policy.js";
+import type { Schedules } from "../jobs/schedules.js";
 import type { Source } from "./worker.js";
 
 /** `maxMemory` is in bytes, or 0 for no limit. */

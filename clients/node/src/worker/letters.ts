@@ -5,12 +5,13 @@
 // This needs no code of the App, so it runs in the process that holds the leases, however busy the handlers are.
 import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Letter, type Template, callbackFor, reductions } from "./dead.js";
-import { DrmqError, GatewayError } from "./errors.js";
-import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS, backoff } from "./gateway.js";
-import { DECLINE_MS_MAX, type Message } from "./job.js";
+import { DrmqError, GatewayError } from "../base/errors.js";
+import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS, backoff } from "../base/gateway.js";
+import { encode } from "../base/values.js";
+import type { Template } from "../jobs/client.js";
+import { DECLINE_MS_MAX, type Message } from "../jobs/job.js";
+import { type Letter, callbackFor, reductions } from "./dead.js";
 import type { Received } from "./leases.js";
-import { encode } from "./values.js";
 import type { Source } from "./worker.js";
 
 const RUN_NAME = "drmq.on_dead"; // in the history, where the letter would otherwise count as a success of its task
