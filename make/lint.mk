@@ -5,8 +5,8 @@
 .PHONY: lint format library-reference
 sources = $(sort $(shell find lib drmq* man/examples tests -name node_modules -prune -o -name '*.[ch]' -print))
 
-# make/reference.mjs reads the Node package with the compiler of its lock file.
-lint library-reference check-gateway: build/typescript/installed
+# The lock file of the Node package has its formatter, and the compiler with which make/reference.mjs reads it.
+lint format library-reference check-gateway: build/typescript/installed
 build/typescript/installed: $(addprefix clients/node/,package.json package-lock.json .npmrc)
 	@command -v npm >/dev/null || make/deps.sh libraries
 	$(call say,NPM)mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --silent --include=dev --ignore-scripts && touch $(@F)
@@ -20,3 +20,4 @@ library-reference:
 
 format:
 	$(quiet)clang-format -i $(sources)
+	$(quiet)build/typescript/node_modules/.bin/prettier --log-level=warn --write clients/node/src clients/node/test

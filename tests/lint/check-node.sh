@@ -4,6 +4,9 @@
 # The layout of the Node library. tests/clients/node.bats checks its types and runs eslint.
 . "$(dirname "$0")/tap.bash"
 
+prettier=build/typescript/node_modules/.bin/prettier
+need "$prettier"
+
 # A file can import from its own folder and from those of a lower level. That includes imports of types.
 upward_imports() {
         # shellcheck disable=SC2016 # the variables are Perl's
@@ -18,6 +21,7 @@ upward_imports() {
                 close ARGV if eof'
 }
 
+{ "$prettier" --list-different clients/node/{src,test} 2>&1 || echo "prettier failed"; } | rule "Prettier would change nothing (make format)"
 upward_imports | rule "the imports of the Node library point only downwards"
 { grep -n '"resolved"' {clients/node,tests/clients}/package-lock.json || true; } | rule "the lock files name no registry"
 

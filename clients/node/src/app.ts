@@ -51,7 +51,8 @@ export interface DeclareOptions extends Pick<SendOptions, "priority" | "keepResu
 }
 
 /** By default a task has 35 attempts, a back-off from 2 s to 1 h, and a time limit of 30 minutes. With `cron` or `every`, workers declare a schedule for it. */
-export interface TaskOptions extends DeclareOptions, RetryOptions, Pick<ScheduleOptions, "cron" | "zone" | "every" | "noOverlap"> {
+export interface TaskOptions
+  extends DeclareOptions, RetryOptions, Pick<ScheduleOptions, "cron" | "zone" | "every" | "noOverlap"> {
   /** The job becomes a dead letter after this many failures. The default is 35. */
   attempts?: number;
   /** This task gets a DeadJob at least once for each job that becomes a dead letter, also after a timeout or a crash. */
@@ -72,14 +73,18 @@ export function currentJob(): TaskJob {
 }
 
 export function selectSources(sources: Source[], names = sources.map((source) => source.name)): Source[] {
-  for (const name of names) if (!sources.some((source) => source.name === name)) throw new DrmqError(`No task of the App has the queue "${name}"`);
+  for (const name of names)
+    if (!sources.some((source) => source.name === name))
+      throw new DrmqError(`No task of the App has the queue "${name}"`);
   if (names.length === 0) throw new DrmqError("There are no tasks to run");
   return sources.filter((source) => names.includes(source.name));
 }
 
 /** @internal The exports of a CommonJS module are its default export. */
 export function findApp(module: Record<string, Record<string, unknown> | undefined>): App | undefined {
-  return [module.app, module.default?.app, module.default, module.default?.default, ...Object.values(module)].find((value): value is App => value instanceof App);
+  return [module.app, module.default?.app, module.default, module.default?.default, ...Object.values(module)].find(
+    (value): value is App => value instanceof App,
+  );
 }
 
 /** A set of tasks, with their gateway and their hooks. Export it from the module that the worker loads. */
@@ -103,7 +108,8 @@ export class App {
 
   constructor({ idsPerTask, outbox, name, queue = "tasks", queues = [], ...options }: AppOptions = {}) {
     if (outbox !== undefined && !("idleCount" in Object(outbox))) throw new TypeError("outbox must be a Pool of pg");
-    if (!Array.isArray(queues) || !queues.every((queue) => typeof queue === "string" && isQueueName(queue))) throw new TypeError("queues must be a list of names of queues");
+    if (!Array.isArray(queues) || !queues.every((queue) => typeof queue === "string" && isQueueName(queue)))
+      throw new TypeError("queues must be a list of names of queues");
     if (typeof queue !== "string" || !isQueueName(queue)) throw new TypeError(`${NAME_RULE}, unlike ${encode(queue)}`);
     this.#queue = queue;
     this.#sharedQueues = [...queues];
@@ -114,29 +120,74 @@ export class App {
   }
 
   /** Defines a task. Its name is stored in its jobs, so keep it when you rename the function. The handler cannot be a generator function, and gets no `done` callback. */
-  task<Args extends unknown[], Result>(name: string, handler: (...args: Args) => Result): Task<Args, Stored<Awaited<Result>>>;
-  task<Args extends unknown[], Result>(name: string, options: TaskOptions, handler: (...args: Args) => Result): Task<Args, Stored<Awaited<Result>>>;
+  task<Args extends unknown[], Result>(
+    name: string,
+    handler: (...args: Args) => Result,
+  ): Task<Args, Stored<Awaited<Result>>>;
+  task<Args extends unknown[], Result>(
+    name: string,
+    options: TaskOptions,
+    handler: (...args: Args) => Result,
+  ): Task<Args, Stored<Awaited<Result>>>;
   task(name: string, ...rest: [TaskHandler] | [TaskOptions, TaskHandler]): Task<never[], unknown> {
     const [options, handler] = rest.length === 1 ? [{}, rest[0]] : rest;
-    const { attempts = ATTEMPTS, backoff = BACKOFF, delays, timeout = "30min", softTimeout, onDead, cron, zone, every, noOverlap, ...sending }: TaskOptions = options;
+    const {
+      attempts = ATTEMPTS,
+      backoff = BACKOFF,
+      delays,
+      timeout = "30min",
+      softTimeout,
+      onDead,
+      cron,
+      zone,
+      every,
+      noOverlap,
+      ...sending
+    }: TaskOptions = options;
     const task = this.declare(name, sending);
     if (typeof handler !== "function") throw new TypeError("The handler must be a function");
-    if (!Number.isInteger(attempts) || attempts < 1 || attempts >= 2 ** 32) throw new RangeError("attempts must be a whole number from 1");
+    if (!Number.isInteger(attempts) || attempts < 1 || attempts >= 2 ** 32)
+      throw new RangeError("attempts must be a whole number from 1");
     if (this.#tasks.has(name)) throw new DrmqError(`The App already has a task "${name}"`);
     if (onDead !== undefined) this.#onDead.set(name, onDead);
     const { priority, keepResult, expires } = sending;
     addSchedule(this.#schedules, name, task.queue, { cron, zone, every, noOverlap, priority, keepResult, expires });
-    this.#tasks.set(name, { queue: task.queue, handler, run: guarded(handler), policy: { ...policyOf({ backoff, delays, timeout }, softTimeout), attempts } });
+    this.#tasks.set(name, {
+      queue: task.queue,
+      handler,
+      run: guarded(handler),
+      policy: { ...policyOf({ backoff, delays, timeout }, softTimeout), attempts },
+    });
     return task;
   }
 
   /** Returns a task that another program runs, for example one in Python. */
-  declare<Args extends unknown[] = unknown[], Result = unknown>(name: string, { queue = this.#queue, ...options }: DeclareOptions = {}): Task<Args, Result> {
+  declare<Args extends unknown[] = unknown[], Result = unknown>(
+    name: string,
+    { queue = this.#queue, ...options }: DeclareOptions = {},
+  ): Task<Args, Result> {
     if (typeof name !== "string" || !name) throw new TypeError("A task needs a name");
     this.#client.message({ ...options, data: null }); // so that a wrong option fails now
-    for (const one of this.#queuesOf(queue)) this.#queues.set(one, (this.#queues.get(one) ?? new Set<string>()).add(name));
+    for (const one of this.#queuesOf(queue))
+      this.#queues.set(one, (this.#queues.get(one) ?? new Set<string>()).add(name));
     const performer = () => (this.#tasks.has(name) ? this.#performer : undefined);
-    return new Task({ client: this.#client, queues: this.#queuesOf(queue), performer, outbox: this.#outbox, codec: this.#codec, hooks: this.#beforeSend, running: currentJob as () => RunningJob, idsPerTask: !!this.#idsPerTask, onId: this.#onId, call: this.#call }, name, queue, options);
+    return new Task(
+      {
+        client: this.#client,
+        queues: this.#queuesOf(queue),
+        performer,
+        outbox: this.#outbox,
+        codec: this.#codec,
+        hooks: this.#beforeSend,
+        running: currentJob as () => RunningJob,
+        idsPerTask: !!this.#idsPerTask,
+        onId: this.#onId,
+        call: this.#call,
+      },
+      name,
+      queue,
+      options,
+    );
   }
 
   /** Names the default for the option `onDead`. It does not apply to the callbacks themselves. */
@@ -208,7 +259,13 @@ export class App {
     const onRecovery = declareSchedules(this.#schedules, service.manifest.address, sources, ended.signal, log);
     const forwarding = this.#outbox && new Forwarder(this.#outbox, this.#client, log).run(ended.signal);
     try {
-      await workHere(service, sources, [...this.#tasks.values()].map((task) => task.policy), options, onRecovery);
+      await workHere(
+        service,
+        sources,
+        [...this.#tasks.values()].map((task) => task.policy),
+        options,
+        onRecovery,
+      );
     } finally {
       ended.abort();
       await forwarding;
@@ -220,16 +277,32 @@ export class App {
   [SERVICE](): Service {
     const attempts = new Map<string, number>();
     for (const { queue, policy } of this.#tasks.values())
-      for (const name of this.#queuesOf(queue)) attempts.set(name, Math.max(attempts.get(name) ?? ATTEMPTS, policy.attempts ?? 0));
-    const fewest = (queue: string) => Math.min(...[...this.#tasks.values()].filter((task) => this.#queuesOf(task.queue).includes(queue)).map((task) => task.policy.attempts ?? ATTEMPTS));
-    for (const name of this.#limits.keys()) if (!attempts.has(name)) process.emitWarning(`This worker ignores the limits of queue ${name}, because no task uses that queue`);
+      for (const name of this.#queuesOf(queue))
+        attempts.set(name, Math.max(attempts.get(name) ?? ATTEMPTS, policy.attempts ?? 0));
+    const fewest = (queue: string) =>
+      Math.min(
+        ...[...this.#tasks.values()]
+          .filter((task) => this.#queuesOf(task.queue).includes(queue))
+          .map((task) => task.policy.attempts ?? ATTEMPTS),
+      );
+    for (const name of this.#limits.keys())
+      if (!attempts.has(name))
+        process.emitWarning(`This worker ignores the limits of queue ${name}, because no task uses that queue`);
     for (const name of attempts.keys()) this.#client.served.add(name);
     const callbacks = this.#onDead.callbacks([...this.#tasks.keys(), STARTER]);
     const manifest: Manifest = {
       address: this.#client.connection.address,
       hasOutbox: !!this.#outbox,
       schedules: this.#schedules,
-      sources: [...attempts].map(([name, attempts]) => ({ name, app: this.#schedules.app, path: this.#client.queuePath(name), attempts, taskAttempts: fewest(name), callbacks, limits: this.#limits.get(name) ?? {} })),
+      sources: [...attempts].map(([name, attempts]) => ({
+        name,
+        app: this.#schedules.app,
+        path: this.#client.queuePath(name),
+        attempts,
+        taskAttempts: fewest(name),
+        callbacks,
+        limits: this.#limits.get(name) ?? {},
+      })),
       tasks: [...this.#tasks].map(([name, { policy }]) => [name, { ...policy, delays: undefined }]),
     };
     return { ...this.#performer, outbox: this.#outbox, manifest, hooks: this.#processHooks };
@@ -240,15 +313,21 @@ export class App {
   }
 
   get #performer(): Performer {
-    return { client: this.#client, perform: (job) => runningJobs.run(job, () => this.#perform(job)), onDead: (task) => this.#onDead.template(task) };
+    return {
+      client: this.#client,
+      perform: (job) => runningJobs.run(job, () => this.#perform(job)),
+      onDead: (task) => this.#onDead.template(task),
+    };
   }
 
   readonly #onId = (queue: string): void => {
     const [first, second] = this.#queues.get(queue) ?? [];
     if (this.#idsPerTask !== undefined || second === undefined) return;
     this.#idsPerTask = false;
-    process.emitWarning(`The tasks of queue ${queue}, such as ${first} and ${second}, share their ids, so a job is dropped if another task has used its id. ` +
-      "To keep them apart, use new App({ idsPerTask: true }). To share them without this warning, pass false");
+    process.emitWarning(
+      `The tasks of queue ${queue}, such as ${first} and ${second}, share their ids, so a job is dropped if another task has used its id. ` +
+        "To keep them apart, use new App({ idsPerTask: true }). To share them without this warning, pass false",
+    );
   };
 
   readonly #call = async (name: string, args: unknown[], data: () => object, isKept: boolean): Promise<unknown> => {
@@ -264,25 +343,35 @@ export class App {
   async #perform(job: RunningJob): Promise<Outcome> {
     const complaints: string[] = [];
     const runAfter = async (error: unknown) => {
-      for (const hook of this.#after) await Promise.try(hook, job, error).catch((cause: unknown) => complaints.push(inspect(cause)));
+      for (const hook of this.#after)
+        await Promise.try(hook, job, error).catch((cause: unknown) => complaints.push(inspect(cause)));
     };
-    const outcome = await job.run(() => {
-      const call = this.#prepare(job);
-      const withHooks = async () => {
-        let error: unknown;
-        try {
-          for (const hook of this.#before) await hook(job);
-          return await (this.#around.length > 0 ? runAround(this.#around, job, call) : call());
-        } catch (thrown) {
-          throw (error = thrown);
-        } finally {
-          if (this.#after.length > 0) await inOwnScope(() => runAfter(error));
-        }
-      };
-      // Unless it shares the scope of a hook, a handler can set a store for later jobs.
-      return traced(job.task, job.queue, job, this.#before.length + this.#around.length > 0 ? () => inOwnScope(withHooks) : withHooks);
-    }, (value) => this.#codec.encode(value));
-    for (const complaint of complaints) outcome.log = `${outcome.log ?? "has succeeded"}\nA hook failed after it: ${complaint}`;
+    const outcome = await job.run(
+      () => {
+        const call = this.#prepare(job);
+        const withHooks = async () => {
+          let error: unknown;
+          try {
+            for (const hook of this.#before) await hook(job);
+            return await (this.#around.length > 0 ? runAround(this.#around, job, call) : call());
+          } catch (thrown) {
+            throw (error = thrown);
+          } finally {
+            if (this.#after.length > 0) await inOwnScope(() => runAfter(error));
+          }
+        };
+        // Unless it shares the scope of a hook, a handler can set a store for later jobs.
+        return traced(
+          job.task,
+          job.queue,
+          job,
+          this.#before.length + this.#around.length > 0 ? () => inOwnScope(withHooks) : withHooks,
+        );
+      },
+      (value) => this.#codec.encode(value),
+    );
+    for (const complaint of complaints)
+      outcome.log = `${outcome.log ?? "has succeeded"}\nA hook failed after it: ${complaint}`;
     return outcome;
   }
 
@@ -290,15 +379,23 @@ export class App {
   #prepare(job: RunningJob): () => unknown {
     job.policy = DEFAULT_POLICY;
     const { task: name, args = [], kwargs = {}, omitted } = (job.parse().data ?? {}) as Record<string, unknown>;
-    if (typeof name !== "string" || !Array.isArray(args) || typeof kwargs !== "object" || !kwargs || Array.isArray(kwargs))
+    if (
+      typeof name !== "string" ||
+      !Array.isArray(args) ||
+      typeof kwargs !== "object" ||
+      !kwargs ||
+      Array.isArray(kwargs)
+    )
       throw new PermanentFailure('The job is not of the form {"task": NAME, "args": [...]}');
-    const start = (key: string, text: string) => runStarter(this.#client, job.queue, new Set(this.#queues.keys()), key, text);
+    const start = (key: string, text: string) =>
+      runStarter(this.#client, job.queue, new Set(this.#queues.keys()), key, text);
     const task = name === STARTER ? { run: start as TaskHandler, policy: DEFAULT_POLICY } : this.#tasks.get(name);
     if (!task) throw new UnknownTask(`This worker has no task ${JSON.stringify(name)}`);
     Object.assign(job, { task: name, policy: task.policy });
     if ((job.message.attempt ?? 0) > (task.policy.attempts ?? Infinity))
       throw new PermanentFailure("The job has no attempts left, because its last worker has died");
-    const decode = (value: unknown, i: number) => (Array.isArray(omitted) && omitted.includes(i) ? undefined : this.#codec.decode(value));
+    const decode = (value: unknown, i: number) =>
+      Array.isArray(omitted) && omitted.includes(i) ? undefined : this.#codec.decode(value);
     const values = (Object.keys(kwargs).length > 0 ? [...args, kwargs] : args).map(decode);
     const summary = job.headers[SUMMARY_HEADER];
     if (summary) values.unshift(JSON.parse(summary));

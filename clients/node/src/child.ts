@@ -38,7 +38,7 @@ function flush(): void {
   const bytes = Buffer.from(unsent);
   unsent = "";
   try {
-    for (let done = 0; done < bytes.length; ) done += writeSync(4, bytes, done);
+    for (let done = 0; done < bytes.length;) done += writeSync(4, bytes, done);
   } catch {
     killFamily(process.pid); // the parent is gone
   }
@@ -46,7 +46,7 @@ function flush(): void {
 
 async function runJobs(service: Service): Promise<void> {
   lanes++;
-  for (let next, turn = clock(); (next = queued.shift()); ) {
+  for (let next, turn = clock(); (next = queued.shift());) {
     const { ticket, queue, message, startBy } = next;
     report(["start", ticket]);
     flush();
@@ -111,7 +111,8 @@ async function main(): Promise<void> {
   const orders = new Socket({ fd: 3, writable: false });
   readLines<Order>(orders, (lines) => {
     for (const order of lines) {
-      if ("jobs" in order) for (const [ticket, queue, message, startBy] of order.jobs) queued.push({ ticket, queue, message, startBy });
+      if ("jobs" in order)
+        for (const [ticket, queue, message, startBy] of order.jobs) queued.push({ ticket, queue, message, startBy });
       else if ("exit" in order) isExiting = true;
       else if ("stop" in order && clock() > (order.readBy ?? Infinity)) {
         report(["held up", order.stop]);
@@ -127,7 +128,14 @@ async function main(): Promise<void> {
     }
     while (lanes < concurrency && queued.length > 0) void runJobs(service);
   });
-  orders.on("end", () => (isExiting ? void service.hooks.stop(console.error).then(flushSpans).finally(() => process.exit(0)) : killFamily(process.pid)));
+  orders.on("end", () =>
+    isExiting
+      ? void service.hooks
+          .stop(console.error)
+          .then(flushSpans)
+          .finally(() => process.exit(0))
+      : killFamily(process.pid),
+  );
   report(["ready", service.manifest]);
   flush();
 }

@@ -37,10 +37,12 @@ Runs the tasks of the App that FILE exports, in child processes.
 The gateway is that of the App, or else DRMQ_URL, with DRMQ_TOKEN or DRMQ_TOKEN_FILE, and DRMQ_CA.
 Exit status: 0 after a clean stop, 1 for an error, 2 for wrong usage, 3 if running jobs were interrupted.`;
 
-const log = (message: string) => console.error(`${new Date().toISOString().replace("T", " ")} drmq-tasks-node: ${printable(message)}`);
+const log = (message: string) =>
+  console.error(`${new Date().toISOString().replace("T", " ")} drmq-tasks-node: ${printable(message)}`);
 
 function count(name: string, text: string, low = 1): number {
-  if (!/^\d{1,9}$/.test(text) || Number(text) < low) throw new RangeError(`--${name} must be a whole number from ${low}, not "${text}"`);
+  if (!/^\d{1,9}$/.test(text) || Number(text) < low)
+    throw new RangeError(`--${name} must be a whole number from ${low}, not "${text}"`);
   return Number(text);
 }
 
@@ -52,7 +54,8 @@ function bytes(text: string): number {
 
 function address(text: string): { host?: string; port: number } {
   const match = /^(?:(?:\[([\w:.]+)\]|([\w.-]*)):)?(\d{1,5})$/.exec(text);
-  if (!match || Number(match[3]) > 65535) throw new RangeError(`--health must be a port or an address such as 127.0.0.1:8081, not "${text}"`);
+  if (!match || Number(match[3]) > 65535)
+    throw new RangeError(`--health must be a port or an address such as 127.0.0.1:8081, not "${text}"`);
   return { host: match[1] || match[2] || undefined, port: Number(match[3]) };
 }
 
@@ -61,15 +64,27 @@ function parse() {
   const { values, positionals } = parseArgs({
     allowPositionals: true,
     options: {
-      processes: text, concurrency: text, queues: text, "max-jobs": text, "max-memory": text, lease: text, "stop-timeout": text,
-      prefetch: text, outbox: text, health: text, "log-jobs": { type: "boolean" }, "prune-schedules": { type: "boolean" }, help: { type: "boolean", short: "h" },
+      processes: text,
+      concurrency: text,
+      queues: text,
+      "max-jobs": text,
+      "max-memory": text,
+      lease: text,
+      "stop-timeout": text,
+      prefetch: text,
+      outbox: text,
+      health: text,
+      "log-jobs": { type: "boolean" },
+      "prune-schedules": { type: "boolean" },
+      help: { type: "boolean", short: "h" },
     },
   });
   if (values.help) return undefined;
   if (values["prune-schedules"] && (values.queues ?? values.outbox) !== undefined)
     throw new TypeError("--prune-schedules applies to the whole App, and takes neither --queues nor --outbox");
   const health = values.health === undefined ? undefined : address(values.health);
-  if (values.outbox !== undefined && positionals.length > 0) return { ...parseOrder(resolve(positionals[0]), values.outbox, positionals.slice(1)), health };
+  if (values.outbox !== undefined && positionals.length > 0)
+    return { ...parseOrder(resolve(positionals[0]), values.outbox, positionals.slice(1)), health };
   if (positionals.length !== 1) throw new TypeError("Name one file that exports an App");
   return {
     file: resolve(positionals[0]),
@@ -88,7 +103,15 @@ function parse() {
   };
 }
 
-async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, hasDefaultProcesses, ...options }: Extract<ReturnType<typeof parse>, { lease: number }>): Promise<void> {
+async function supervise({
+  lease,
+  stopTimeout,
+  prefetch,
+  health,
+  logsJobs,
+  hasDefaultProcesses,
+  ...options
+}: Extract<ReturnType<typeof parse>, { lease: number }>): Promise<void> {
   const stop = new AbortController();
   const stopped = new Promise<undefined>((done) => stop.signal.addEventListener("abort", () => done(undefined)));
   let worker: Worker | undefined;
@@ -114,11 +137,14 @@ async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, hasDe
     const manifest = await Promise.race([pool.loaded, stopped]).finally(() => clearInterval(timer));
     if (!manifest) return;
     const sources = selectSources(manifest.sources, options.queues);
-    log(`Running the tasks of ${sources.map((source) => source.name).join(", ")} in ${options.processes} ${options.processes === 1 ? "process" : "processes"}`);
+    log(
+      `Running the tasks of ${sources.map((source) => source.name).join(", ")} in ${options.processes} ${options.processes === 1 ? "process" : "processes"}`,
+    );
     worker = new Worker(manifest.address, sources, pool, { lease, stopTimeout, prefetch, signal: stop.signal, log });
     const onRecovery = declareSchedules(manifest.schedules, manifest.address, sources, stop.signal, log);
     Object.assign(worker, { isSignalled: false, isWatched, logsJobs, onRecovery });
-    const forwarding = manifest.hasOutbox && superviseForwarder(options.file, stop.signal, log, (problem) => (outboxProblem = problem));
+    const forwarding =
+      manifest.hasOutbox && superviseForwarder(options.file, stop.signal, log, (problem) => (outboxProblem = problem));
     await worker.run().finally(() => (stop.abort(), forwarding));
   } finally {
     await pool.close();
@@ -127,7 +153,8 @@ async function supervise({ lease, stopTimeout, prefetch, health, logsJobs, hasDe
 
 async function pruneSchedules(file: string): Promise<number> {
   const service = findApp(await import(pathToFileURL(file).href))?.[SERVICE]();
-  if (!service?.manifest.schedules.app) throw new DrmqError(`${file} exports no App with a name, which marks its schedules`);
+  if (!service?.manifest.schedules.app)
+    throw new DrmqError(`${file} exports no App with a name, which marks its schedules`);
   selectSources(service.manifest.sources); // this fails if the tasks have not been imported
   return (await reconcile(service.manifest.schedules, service.client, true, log)).length > 0 ? 1 : 0;
 }
@@ -142,8 +169,12 @@ async function main(): Promise<number> {
     return 2;
   }
   // The application's pool would keep the process running.
-  if (options && "verb" in options) process.exit(await runOrder(options, log).catch((error: unknown) => (log(withoutSecrets(`${error}`)), 1)));
-  if (options?.prunes) process.exit(await pruneSchedules(options.file).catch((error: unknown) => (log(`Cannot prune the schedules: ${error}`), 1)));
+  if (options && "verb" in options)
+    process.exit(await runOrder(options, log).catch((error: unknown) => (log(withoutSecrets(`${error}`)), 1)));
+  if (options?.prunes)
+    process.exit(
+      await pruneSchedules(options.file).catch((error: unknown) => (log(`Cannot prune the schedules: ${error}`), 1)),
+    );
   try {
     if (options) await supervise(options);
     else console.log(HELP);

@@ -2,7 +2,20 @@
 // The package is CommonJS, because Jest cannot require() an ES module without --experimental-vm-modules.
 // ES modules import the same files, so a program that mixes both has one copy of each class.
 // Only bundlers read dist/esm, because some cannot turn a require() of Node's modules into an import.
-export { DrmqError, GatewayError, Interrupted, JobExpired, JobFailed, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry, Snooze, SoftTimeout } from "./base/errors.js";
+export {
+  DrmqError,
+  GatewayError,
+  Interrupted,
+  JobExpired,
+  JobFailed,
+  JobNotFound,
+  NoResult,
+  PermanentFailure,
+  ResultTimeout,
+  Retry,
+  Snooze,
+  SoftTimeout,
+} from "./base/errors.js";
 export type { Duration, QueueLimits, Time } from "./base/values.js";
 export type { BatchResult, BatchSummary, SentBatch } from "./jobs/batch.js";
 export type { NewJob, QueueOptions, ScheduleOptions, SendOptions } from "./jobs/client.js";

@@ -19,8 +19,10 @@ type Log = (message: string) => void;
 export type OutboxOrder = { file: string; verb: string; rows: string[]; health?: ProbeAddress };
 
 export function parseOrder(file: string, verb: string, rows: string[]): OutboxOrder {
-  const isValid = verb === "retry" || (rows.length > 0 ? verb === "drop" : ["create", "list", "forward"].includes(verb));
-  if (!isValid || !rows.every((row) => /^\d+$/.test(row))) throw new TypeError("--outbox takes create, list, forward, retry [ROW...] or drop ROW...");
+  const isValid =
+    verb === "retry" || (rows.length > 0 ? verb === "drop" : ["create", "list", "forward"].includes(verb));
+  if (!isValid || !rows.every((row) => /^\d+$/.test(row)))
+    throw new TypeError("--outbox takes create, list, forward, retry [ROW...] or drop ROW...");
   return { file, verb, rows };
 }
 
@@ -29,12 +31,22 @@ async function listRows(database: Database): Promise<number> {
   if (flaw) console.error(flaw);
   const text = describe(await summarize(database));
   if (!text) return Number(!!flaw && database.isCurrent);
-  const texts = Object.entries({ queue: 300, error: 1000, data: 100 }).map(([name, n]) => `${database.bytesOf(`left(${name}, ${n})`)} AS ${name}`);
-  const rows = await database.query(`SELECT seq::text AS number, version, (${NOW} - created_ms)::float8 AS age_ms, due_ms IS NULL AS is_held, ${texts.join()}
+  const texts = Object.entries({ queue: 300, error: 1000, data: 100 }).map(
+    ([name, n]) => `${database.bytesOf(`left(${name}, ${n})`)} AS ${name}`,
+  );
+  const rows =
+    await database.query(`SELECT seq::text AS number, version, (${NOW} - created_ms)::float8 AS age_ms, due_ms IS NULL AS is_held, ${texts.join()}
     FROM drmq_outbox WHERE error IS NOT NULL OR created_ms <= ${NOW} - ${LATE_MS} ORDER BY due_ms IS NULL DESC, seq LIMIT 100`);
   const lines = rows.map(({ number, version, age_ms, is_held, queue, error, data }) => {
-    const reason = version === 1 || version === VERSION ? error && String(error) : `The row has the newer format ${version}`;
-    const line = encode({ queue: String(queue), state: is_held ? "held" : "waiting", age_ms, error: reason, data: String(data) });
+    const reason =
+      version === 1 || version === VERSION ? error && String(error) : `The row has the newer format ${version}`;
+    const line = encode({
+      queue: String(queue),
+      state: is_held ? "held" : "waiting",
+      age_ms,
+      error: reason,
+      data: String(data),
+    });
     return `{"row":${number},${line.slice(1).replace(/[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g, unicodeEscape)}\n`;
   });
   await new Promise((done) => process.stdout.write(lines.join(""), done));
@@ -43,8 +55,13 @@ async function listRows(database: Database): Promise<number> {
 }
 
 async function changeRows(database: Database, { verb, rows }: OutboxOrder): Promise<number> {
-  const action = verb === "retry" ? "UPDATE drmq_outbox SET due_ms = 0, sent_ms = NULL, error = NULL WHERE due_ms IS NULL" : "DELETE FROM drmq_outbox WHERE TRUE";
-  const changed = (await database.query(`${action} ${rows.length > 0 ? `AND seq ${database.among(rows)}` : ""} RETURNING seq::text`)).map(({ seq }) => BigInt(seq as string));
+  const action =
+    verb === "retry"
+      ? "UPDATE drmq_outbox SET due_ms = 0, sent_ms = NULL, error = NULL WHERE due_ms IS NULL"
+      : "DELETE FROM drmq_outbox WHERE TRUE";
+  const changed = (
+    await database.query(`${action} ${rows.length > 0 ? `AND seq ${database.among(rows)}` : ""} RETURNING seq::text`)
+  ).map(({ seq }) => BigInt(seq as string));
   console.log(`Rows changed: ${changed.length}`);
   const missing = rows.find((row) => !changed.includes(BigInt(row)));
   if (missing) throw new DrmqError(`The outbox has no ${verb === "retry" ? "held " : ""}row ${missing}`);
@@ -55,12 +72,18 @@ async function changeRows(database: Database, { verb, rows }: OutboxOrder): Prom
 async function reportWaits(pool: OutboxPool, signal: AbortSignal): Promise<void> {
   for (let ms = 2000; ; ms = 30_000) {
     await sleep(ms, undefined, { signal });
-    console.error("The migration of the outbox is still running. It waits for older transactions, and inserts continue");
+    console.error(
+      "The migration of the outbox is still running. It waits for older transactions, and inserts continue",
+    );
     const connection = await pool.connect();
-    const rows = await new Database(connection).query(`SELECT format('Process %s (%s) has an open transaction', pid, application_name)
+    const rows = await new Database(connection)
+      .query(
+        `SELECT format('Process %s (%s) has an open transaction', pid, application_name)
       || coalesce(' since ' || date_trunc('second', xact_start), '') AS line FROM pg_stat_activity
       WHERE datname = current_database() AND (xact_start IS NOT NULL OR coalesce(backend_xmin, backend_xid) IS NOT NULL)
-      AND query NOT LIKE '%drmq_outbox_due%' ORDER BY age(coalesce(backend_xmin, backend_xid)) DESC LIMIT 5`).finally(() => connection.release(true));
+      AND query NOT LIKE '%drmq_outbox_due%' ORDER BY age(coalesce(backend_xmin, backend_xid)) DESC LIMIT 5`,
+      )
+      .finally(() => connection.release(true));
     for (const { line } of rows) console.error(line);
   }
 }
@@ -83,7 +106,10 @@ export async function runOrder(order: OutboxOrder, log: Log): Promise<number> {
   if (order.verb === "forward") {
     process.on("SIGTERM", onStop).on("SIGINT", onStop).on("disconnect", onStop);
     process.stdout.on("error", () => {}); // the application may print after its reader has gone
-    const state = (): State => (forwarder && !stop.signal.aborted ? forwarder.health : { problem: stop.signal.aborted ? STOPPING : LOADING, activity: "not forwarding" });
+    const state = (): State =>
+      forwarder && !stop.signal.aborted
+        ? forwarder.health
+        : { problem: stop.signal.aborted ? STOPPING : LOADING, activity: "not forwarding" };
     if (order.health) await answerProbes(order.health, state, log);
     void notifySystemd(state, log);
   }
@@ -107,17 +133,26 @@ export async function runOrder(order: OutboxOrder, log: Log): Promise<number> {
 }
 
 /** Keeps a forwarder running. It has its own process, so that no handler can block it or kill it. */
-export async function superviseForwarder(file: string, signal: AbortSignal, log: Log, onHealth: (problem?: string) => void): Promise<void> {
+export async function superviseForwarder(
+  file: string,
+  signal: AbortSignal,
+  log: Log,
+  onHealth: (problem?: string) => void,
+): Promise<void> {
   const report = (problem?: string | null) => onHealth(problem ? `The outbox is not forwarded: ${problem}` : undefined);
   report(LOADING);
   while (!signal.aborted) {
     const child = fork(join(__dirname, "command.js"), [file, "--outbox", "forward"], { detached: true });
-    child.on("message", (message) => "outboxProblem" in Object(message) && child.connected && report(Object(message).outboxProblem));
+    child.on(
+      "message",
+      (message) => "outboxProblem" in Object(message) && child.connected && report(Object(message).outboxProblem),
+    );
     const end = () => (child.kill(), setTimeout(() => child.kill("SIGKILL"), CLAIM_MS).unref());
     signal.addEventListener("abort", end);
     const [status, name] = await once(child, "exit").catch((error: unknown) => [error]);
     signal.removeEventListener("abort", end);
     report("Its process has ended");
-    if (await sleep(1000, true, { signal }).catch(() => false)) log(`The forwarder of the outbox has ended with ${name ?? status}, and is replaced`);
+    if (await sleep(1000, true, { signal }).catch(() => false))
+      log(`The forwarder of the outbox has ended with ${name ?? status}, and is replaced`);
   }
 }

@@ -66,7 +66,8 @@ export class Queue<Data = unknown, Result = unknown> {
 
   /** Adds a schedule to this queue, or changes the one with this name. It is safe to repeat the call. */
   async schedule(name: string, data: Data, options: ScheduleOptions): Promise<void> {
-    for (const option of ["id", "untilFinished", "replace", "maxWait", "delay", "startAt"]) if (Object(options)[option]) throw new TypeError(`A schedule takes no option "${option}"`);
+    for (const option of ["id", "untilFinished", "replace", "maxWait", "delay", "startAt"])
+      if (Object(options)[option]) throw new TypeError(`A schedule takes no option "${option}"`);
     return this.#client.schedule(this.name, name, data, options);
   }
 
@@ -91,7 +92,10 @@ export class Queue<Data = unknown, Result = unknown> {
   }
 
   /** Runs the handler for each job. It resolves after SIGTERM, SIGINT or `options.signal`, once the running jobs are finished. */
-  async work(handler: Handler<Data, Result>, { attempts, backoff, delays, timeout, ...options }: WorkOptions = {}): Promise<void> {
+  async work(
+    handler: Handler<Data, Result>,
+    { attempts, backoff, delays, timeout, ...options }: WorkOptions = {},
+  ): Promise<void> {
     if (typeof handler !== "function") throw new TypeError("The handler must be a function");
     checkHandler(handler, 1);
     const call = guarded(handler);

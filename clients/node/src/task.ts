@@ -5,7 +5,16 @@ import type { Codec } from "./base/codec.js";
 import { GatewayError } from "./base/errors.js";
 import { type Duration, KEEP_MS_MAX, asId, encode, milliseconds, rejectOptions } from "./base/values.js";
 import { type BatchSummary, STARTER, type SentBatch, outboxBatch, prepareBatch, sentBatch } from "./jobs/batch.js";
-import { type Client, type NewJob, type NewMessage, type ScheduleOptions, type SendOptions, type Template, capturedApps, capturing } from "./jobs/client.js";
+import {
+  type Client,
+  type NewJob,
+  type NewMessage,
+  type ScheduleOptions,
+  type SendOptions,
+  type Template,
+  capturedApps,
+  capturing,
+} from "./jobs/client.js";
 import type { Performer, RunningJob } from "./jobs/job.js";
 import { type SentJob, checkId, isPosition, jobName, otherTask, sentJob } from "./jobs/results.js";
 import { type Headers, traceHeaders, traced } from "./jobs/trace.js";
@@ -17,9 +26,18 @@ const BATCH_KEEP_MS = 7 * 86_400_000;
 const NO_CONNECTION = "Chains, callbacks and schedules take no connection. Send a task that starts them";
 
 /** The parts of an App that its tasks use. */
-type Owner = { client: Client; outbox?: OutboxPool; codec: Codec; hooks: ((headers: Headers, task: string) => void)[]; running: () => RunningJob; idsPerTask: boolean;
-  onId: (queue: string) => void; queues: string[]; performer: () => Performer | undefined;
-  call: (name: string, args: unknown[], data: () => object, isKept: boolean) => Promise<unknown> };
+type Owner = {
+  client: Client;
+  outbox?: OutboxPool;
+  codec: Codec;
+  hooks: ((headers: Headers, task: string) => void)[];
+  running: () => RunningJob;
+  idsPerTask: boolean;
+  onId: (queue: string) => void;
+  queues: string[];
+  performer: () => Performer | undefined;
+  call: (name: string, args: unknown[], data: () => object, isKept: boolean) => Promise<unknown>;
+};
 /** The argument of a task that can be called with exactly one. */
 type Item<Args extends unknown[]> = [Args[0]] extends Args ? Args[0] : never;
 /** The arguments of a task after the first. */
@@ -72,7 +90,10 @@ export class Task<Args extends unknown[], Result> {
   /** Returns the task with other options for sending, as in `welcome.options({ delay: "1h" }).send(42)`. */
   options(given: TaskSendOptions): Task<Args, Result> {
     const { queue = this.queue, ...options } = given;
-    if (!this.#owner.queues.includes(queue)) throw new TypeError(`Queue ${encode(queue)} is not declared for task ${this.name}. Add it to new App({ queues })`);
+    if (!this.#owner.queues.includes(queue))
+      throw new TypeError(
+        `Queue ${encode(queue)} is not declared for task ${this.name}. Add it to new App({ queues })`,
+      );
     const headers = { ...this.#options.headers, ...options.headers };
     return new Task(this.#owner, this.name, queue, { ...this.#options, ...options, headers }, this.#bound);
   }
@@ -84,7 +105,12 @@ export class Task<Args extends unknown[], Result> {
 
   /** Runs the handler directly. During a capture, it runs as a job, and its arguments and a kept result pass through JSON. */
   async call(...args: Args): Promise<Result> {
-    return (await this.#owner.call(this.name, [...args, ...this.#bound], () => this.#data(args), this.#options.keepResult !== undefined)) as Result;
+    return (await this.#owner.call(
+      this.name,
+      [...args, ...this.#bound],
+      () => this.#data(args),
+      this.#options.keepResult !== undefined,
+    )) as Result;
   }
 
   /** Stores a job that calls the task with these arguments. Use `options` for a delay, an id or a priority. */
@@ -98,16 +124,39 @@ export class Task<Args extends unknown[], Result> {
     if (this.#options.id !== undefined && calls.length > 1) throw new TypeError("Several jobs cannot have the same id");
     const { connection, untilFinished, replace } = this.#options;
     if (connection !== undefined) {
-      if (!outbox) throw new TypeError("No worker would forward this job. Pass the connection's pool to new App({ outbox })");
+      if (!outbox)
+        throw new TypeError("No worker would forward this job. Pass the connection's pool to new App({ outbox })");
       const messages = () => calls.map((args) => client.message(this.#job(args, true), undefined, true));
-      const ids = await traced(this.name, this.queue, undefined, async () => insertRows(connection, outbox, this.queue, messages(), untilFinished));
+      const ids = await traced(this.name, this.queue, undefined, async () =>
+        insertRows(connection, outbox, this.queue, messages(), untilFinished),
+      );
       const rowOf = (id: string) => ({ isWaiting: this.#id === undefined ? undefined : () => hasRow(outbox, id) });
-      return ids.map((id) => sentJob(client, this.queue, { id: `id:${this.#id ?? id}`, replaces: replace ? this.#id : undefined }, this.#decode, this.name, rowOf(id)));
+      return ids.map((id) =>
+        sentJob(
+          client,
+          this.queue,
+          { id: `id:${this.#id ?? id}`, replaces: replace ? this.#id : undefined },
+          this.#decode,
+          this.name,
+          rowOf(id),
+        ),
+      );
     }
-    const sent = await traced(this.name, this.queue, undefined, async () => client.send(this.queue, calls.map((args) => this.#job(args))));
+    const sent = await traced(this.name, this.queue, undefined, async () =>
+      client.send(
+        this.queue,
+        calls.map((args) => this.#job(args)),
+      ),
+    );
     // The send has succeeded, so a failure of this check must not look like its own.
-    const other = this.#id !== undefined && sent[0]?.duplicate && (await otherTask(client, this.queue, sent[0].id, this.name).catch(() => undefined));
-    if (other) process.emitWarning(`Task ${this.name} was not sent, because task ${other} has used the id "${this.#id}". To keep them apart, use new App({ idsPerTask: true })`);
+    const other =
+      this.#id !== undefined &&
+      sent[0]?.duplicate &&
+      (await otherTask(client, this.queue, sent[0].id, this.name).catch(() => undefined));
+    if (other)
+      process.emitWarning(
+        `Task ${this.name} was not sent, because task ${other} has used the id "${this.#id}". To keep them apart, use new App({ idsPerTask: true })`,
+      );
     return sent.map((one) => sentJob(client, this.queue, one, this.#decode, one.duplicate ? this.name : undefined));
   }
 
@@ -126,16 +175,35 @@ export class Task<Args extends unknown[], Result> {
       if (capturing.connection) return task.batch(items, options);
       const jobs = await traced(this.name, this.queue, undefined, async () => task.#items(items));
       const text = encode({ ...task.#batch(options), jobs, group: client.group });
-      const terms = { connection, priority, keepResult: "7d", id: this.#id === undefined ? undefined : `${STARTER}:${this.#id}` } as const;
-      const starter = await new Task<string[], string>({ ...this.#owner, idsPerTask: false }, STARTER, this.queue, terms).send(randomUUID(), text);
+      const terms = {
+        connection,
+        priority,
+        keepResult: "7d",
+        id: this.#id === undefined ? undefined : `${STARTER}:${this.#id}`,
+      } as const;
+      const starter = await new Task<string[], string>(
+        { ...this.#owner, idsPerTask: false },
+        STARTER,
+        this.queue,
+        terms,
+      ).send(randomUUID(), text);
       const counts = { total: jobs.length, pending: jobs.length, succeeded: 0, failed: 0 };
-      return outboxBatch(starter, { batch: "", queue: this.queue, group: client.group, state: "sending", ...counts }, (id) => this.sentBatch(id));
+      return outboxBatch(
+        starter,
+        { batch: "", queue: this.queue, group: client.group, state: "sending", ...counts },
+        (id) => this.sentBatch(id),
+      );
     }
     const id = this.#id ?? randomUUID();
     const headers = { "Idempotency-Key": /[^\t -~\x80-\xff]/.test(id) ? encodeURIComponent(id) : id };
     const { batch } = await traced(this.name, this.queue, undefined, async () => {
       const body = await prepareBatch(client, this.queue, this.#items(items), this.#batch(options));
-      return client.request<{ batch: string }>({ method: "POST", path: `${client.queuePath(this.queue)}/batches`, body, headers });
+      return client.request<{ batch: string }>({
+        method: "POST",
+        path: `${client.queuePath(this.queue)}/batches`,
+        body,
+        headers,
+      });
     });
     return this.sentBatch(batch);
   }
@@ -145,14 +213,26 @@ export class Task<Args extends unknown[], Result> {
     const { client, running } = this.#owner;
     if (this.#options.id !== undefined) throw new TypeError("A chained batch takes no id");
     const { batches } = running().followUps(client);
-    batches.push(prepareBatch(client, this.queue, this.#items(items), { ...this.#batch(options), topic: this.queue, group: client.group }));
+    batches.push(
+      prepareBatch(client, this.queue, this.#items(items), {
+        ...this.#batch(options),
+        topic: this.queue,
+        group: client.group,
+      }),
+    );
     batches.at(-1)?.catch(() => {}); // it is awaited when the task returns
   }
 
   /** Returns the job with this `SentJob.id`, or with the id that it is sent with. It makes no request. */
   job(id: string | number): SentJob<Result> {
     const name = jobName(id, this.#prefix);
-    return sentJob(this.#owner.client, this.queue, { id: name }, this.#decode, isPosition(name) ? undefined : this.name);
+    return sentJob(
+      this.#owner.client,
+      this.queue,
+      { id: name },
+      this.#decode,
+      isPosition(name) ? undefined : this.name,
+    );
   }
 
   /** Returns the batch with this id, for example `summary.batch` in a callback. */
@@ -165,12 +245,16 @@ export class Task<Args extends unknown[], Result> {
     if (this.#options.connection !== undefined) throw new TypeError(NO_CONNECTION);
     const { key, priority, expires, keepResult, headers, ...others } = this.#options as ScheduleOptions;
     const ignored = Object.entries(others).flatMap(([option, value]) => (value ? [option] : []));
-    if (ignored.length > 0) process.emitWarning(`Schedule ${name} ignores these options of task ${this.name}: ${ignored.join(", ")}`);
-    const declare = (more: ScheduleOptions) => this.#owner.client.schedule(this.queue, name, this.#data(args), { key, priority, expires, ...more, ...options });
+    if (ignored.length > 0)
+      process.emitWarning(`Schedule ${name} ignores these options of task ${this.name}: ${ignored.join(", ")}`);
+    const declare = (more: ScheduleOptions) =>
+      this.#owner.client.schedule(this.queue, name, this.#data(args), { key, priority, expires, ...more, ...options });
     await declare({ keepResult, headers }).catch(async (error: unknown) => {
       if (!(error instanceof GatewayError) || error.status !== 403 || !(keepResult || headers)) throw error;
       await declare({}); // another user may have declared the same schedule with version 0.7, which left these out
-      process.emitWarning(`Schedule ${name} gets the keepResult and headers of task ${this.name} only when its owner declares it. ${error.message}`);
+      process.emitWarning(
+        `Schedule ${name} gets the keepResult and headers of task ${this.name} only when its owner declares it. ${error.message}`,
+      );
     });
   }
 
@@ -183,7 +267,8 @@ export class Task<Args extends unknown[], Result> {
   [TEMPLATE](): Template {
     const { connection, ...options } = this.#options;
     if (connection !== undefined) throw new TypeError(NO_CONNECTION);
-    if (options.id !== undefined) throw new TypeError("An onDead callback cannot have an id, because it is sent for many jobs");
+    if (options.id !== undefined)
+      throw new TypeError("An onDead callback cannot have an id, because it is sent for many jobs");
     return { ...this.#owner.client.message({ ...options, data: this.#data([null]) }, {}), topic: this.queue };
   }
 
@@ -221,7 +306,8 @@ export class Task<Args extends unknown[], Result> {
   }
 
   #items(items: Iterable<unknown>): NewMessage[] {
-    if (typeof items === "string" || !items?.[Symbol.iterator]) throw new TypeError("The items must be an array or another iterable");
+    if (typeof items === "string" || !items?.[Symbol.iterator])
+      throw new TypeError("The items must be an array or another iterable");
     const trace = traceHeaders();
     return Array.from(items, (item) => {
       const job = this.#job([item]);
@@ -237,7 +323,9 @@ export class Task<Args extends unknown[], Result> {
       if (!(task instanceof Task)) throw new TypeError("The callback of a batch must be a task");
       if (task.#id !== undefined) throw new TypeError("A callback cannot have an id. Give it to the batch");
       if (task.#owner.client.connection.address.url !== this.#owner.client.connection.address.url)
-        process.emitWarning(`The callback ${task.name} ignores the url of its App, and stays in the cluster of its batch`);
+        process.emitWarning(
+          `The callback ${task.name} ignores the url of its App, and stays in the cluster of its batch`,
+        );
       return { ...task.#owner.client.message(task.#job([])), topic: task.queue };
     };
     const own = Math.max(BATCH_KEEP_MS, milliseconds("keepResult", this.#options.keepResult ?? 0, 0, KEEP_MS_MAX));

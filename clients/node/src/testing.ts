@@ -20,7 +20,15 @@ export { type Capture, type CapturedJob, startCapture } from "./testing/capture.
 const START_MS = 30_000;
 // This shell cleans up when its input ends, so also if a signal ends the tests. Each line lists the running programs.
 const GUARD = 'trap "" HUP INT TERM; while read -r line; do pids=$line; done; kill -KILL $pids; command -p rm -rf "$0"';
-const VARIABLES = ["DRMQ_TEST_URL", "DRMQ_URL", "DRMQ_BROKERS", "DRMQ_TOKEN", "DRMQ_TOKEN_FILE", "DRMQ_USER", "DRMQ_PASSWORD_FILE"];
+const VARIABLES = [
+  "DRMQ_TEST_URL",
+  "DRMQ_URL",
+  "DRMQ_BROKERS",
+  "DRMQ_TOKEN",
+  "DRMQ_TOKEN_FILE",
+  "DRMQ_USER",
+  "DRMQ_PASSWORD_FILE",
+];
 const open = new Set<TemporaryNode>();
 let original: NodeJS.ProcessEnv;
 
@@ -29,8 +37,11 @@ function redirect(): void {
   const node = [...open].at(-1);
   testUrls.clear();
   for (const { url } of open) testUrls.add(url);
-  const values: NodeJS.ProcessEnv = node ? { DRMQ_TEST_URL: node.url, DRMQ_URL: node.url, DRMQ_BROKERS: node.brokers } : original;
-  for (const name of VARIABLES) if (Reflect.deleteProperty(process.env, name) && values[name] !== undefined) process.env[name] = values[name];
+  const values: NodeJS.ProcessEnv = node
+    ? { DRMQ_TEST_URL: node.url, DRMQ_URL: node.url, DRMQ_BROKERS: node.brokers }
+    : original;
+  for (const name of VARIABLES)
+    if (Reflect.deleteProperty(process.env, name) && values[name] !== undefined) process.env[name] = values[name];
 }
 
 /** Looks for drmq-server from the working directory and from the main script. */
@@ -86,8 +97,13 @@ class TemporaryNode {
       return empty(this.url);
     }
     const address = await this.#spawn("drmqd", [
-      "--config=/dev/null", `--node=${basename(this.#directory)}`, `--data-dir=${this.#directory}/data`,
-      "--port=0", `--listen=${this.brokers}`, "--set=log.segment_size=1M", ...this.options,
+      "--config=/dev/null",
+      `--node=${basename(this.#directory)}`,
+      `--data-dir=${this.#directory}/data`,
+      "--port=0",
+      `--listen=${this.brokers}`,
+      "--set=log.segment_size=1M",
+      ...this.options,
     ]);
     this.url = `http://${await this.#spawn("drmq-gateway", ["-b", address, "--listen", new URL(this.url).host])}`;
     await new Gateway({ url: this.url }, 1).retry({ method: "GET", path: "/health" }, START_MS);
@@ -110,7 +126,10 @@ class TemporaryNode {
 
   #tellGuard(): void {
     if (!this.#guard) {
-      this.#guard = spawn("/bin/sh", ["-c", GUARD, this.#directory], { stdio: ["pipe", "ignore", "ignore"], detached: true });
+      this.#guard = spawn("/bin/sh", ["-c", GUARD, this.#directory], {
+        stdio: ["pipe", "ignore", "ignore"],
+        detached: true,
+      });
       this.#guard.unref();
       this.#guard.stdin?.on("error", () => {});
     }
@@ -120,10 +139,15 @@ class TemporaryNode {
   async #spawn(program: string, args: string[]): Promise<string> {
     const log = join(this.#directory, `${program}.log`);
     const output = openSync(log, "w");
-    const child = spawn(locate(program), args, { stdio: ["ignore", output, output], env: { PATH: process.env.PATH, XDG_RUNTIME_DIR: this.#directory } });
+    const child = spawn(locate(program), args, {
+      stdio: ["ignore", output, output],
+      env: { PATH: process.env.PATH, XDG_RUNTIME_DIR: this.#directory },
+    });
     closeSync(output);
     await once(child, "spawn").catch((cause: unknown) => {
-      throw new DrmqError(`Cannot run ${program}. Install drmq-server, add DRMQ to the PATH, or set DRMQ_TEST_SERVER`, { cause });
+      throw new DrmqError(`Cannot run ${program}. Install drmq-server, add DRMQ to the PATH, or set DRMQ_TEST_SERVER`, {
+        cause,
+      });
     });
     this.#children.add(child);
     this.#tellGuard();
@@ -132,7 +156,11 @@ class TemporaryNode {
       this.#children.delete(child);
       this.#tellGuard();
     });
-    for (const deadline = performance.now() + START_MS; this.#children.has(child) && performance.now() < deadline; await sleep(5)) {
+    for (
+      const deadline = performance.now() + START_MS;
+      this.#children.has(child) && performance.now() < deadline;
+      await sleep(5)
+    ) {
       const match = /Listening on (?:http:\/\/)?(127\.0\.0\.1:\d+)\D/.exec(readFileSync(log, "utf8"));
       if (match) return match[1];
     }

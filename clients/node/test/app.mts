@@ -24,10 +24,18 @@ async function hold(name: string): Promise<number> {
 export class Money {
   constructor(readonly amount: string) {}
 }
-app.registerType("decimal", Money, (money) => money.amount, (amount) => new Money(amount));
+app.registerType(
+  "decimal",
+  Money,
+  (money) => money.amount,
+  (amount) => new Money(amount),
+);
 
 export const echo = app.task("echo", on("types"), (value: unknown) => value);
-export const later = app.task("later", on("types"), async (from: Date, days: number = 1, price?: Money) => ({ at: new Date(+from + days * 864e5), price }));
+export const later = app.task("later", on("types"), async (from: Date, days: number = 1, price?: Money) => ({
+  at: new Date(+from + days * 864e5),
+  price,
+}));
 export const find = app.task("find", on("types"), (names: string[]) => names.at(0));
 
 export const neighbour = app.task("neighbour", on("crash", { attempts: 1 }), hold);
@@ -54,7 +62,11 @@ export const hang = app.task("hang", on("limit", { timeout: "1s", attempts: 2, b
   if (forever) note("hang", spawn("sleep", ["600"]).pid);
   while (forever) block(1000);
 });
-export const blocking = app.task("blocking", on("blocking"), (ms: number) => (note("blocking"), block(ms), currentJob().attempt));
+export const blocking = app.task(
+  "blocking",
+  on("blocking"),
+  (ms: number) => (note("blocking"), block(ms), currentJob().attempt),
+);
 export const forking = app.task("forking", on("forking"), async () => {
   const child = fork("-e", ["process.send(20, () => process.exit())"]);
   const thread = new Worker("require('node:worker_threads').parentPort.postMessage(22)", { eval: true });
@@ -62,18 +74,38 @@ export const forking = app.task("forking", on("forking"), async () => {
   return a + b;
 });
 
-export const holds = Object.fromEntries(["stop1", "stop2", "hung", "twice", "orphan", "failover", "fetched"].map((name) => [name, app.task(name, on(name), hold)]));
-export const turns = ["turn1", "turn2"].map((name) => app.task(name, on(name), () => (note("turns", name), sleep(1300))));
+export const holds = Object.fromEntries(
+  ["stop1", "stop2", "hung", "twice", "orphan", "failover", "fetched"].map((name) => [
+    name,
+    app.task(name, on(name), hold),
+  ]),
+);
+export const turns = ["turn1", "turn2"].map((name) =>
+  app.task(name, on(name), () => (note("turns", name), sleep(1300))),
+);
 export const pid = app.task("pid", on("pid"), () => process.pid);
 export const deployed = app.task("deployed", on("deployed"), () => process.pid);
 const ballast: Buffer[] = [];
-export const grow = app.task("grow", on("grow"), (megabytes: number) => (ballast.push(Buffer.alloc(megabytes << 20, 1)), process.pid));
+export const grow = app.task(
+  "grow",
+  on("grow"),
+  (megabytes: number) => (ballast.push(Buffer.alloc(megabytes << 20, 1)), process.pid),
+);
 
 const delays = [[RangeError, "2h"]] as const;
-export const fail = app.task("fail", on("retry", { backoff: "3h", delays }), (how: "retry" | "range" | "other" | "fatal") => {
-  if (how === "retry" && currentJob().attempt > 2) return currentJob().attempt;
-  throw { retry: new Retry({ after: 1 }), range: new RangeError("busy"), other: new Error("down"), fatal: new PermanentFailure("never") }[how];
-});
+export const fail = app.task(
+  "fail",
+  on("retry", { backoff: "3h", delays }),
+  (how: "retry" | "range" | "other" | "fatal") => {
+    if (how === "retry" && currentJob().attempt > 2) return currentJob().attempt;
+    throw {
+      retry: new Retry({ after: 1 }),
+      range: new RangeError("busy"),
+      other: new Error("down"),
+      fatal: new PermanentFailure("never"),
+    }[how];
+  },
+);
 export const outage = app.task("outage", on("outage"), () => Promise.reject(new Error("down")));
 
 export const leaf = app.task("leaf", { queue: "leaves" }, (name: string) => note("leaves", name));
@@ -93,16 +125,20 @@ export const sum = app.task("sum", { queue: "sums" }, async (summary: BatchSumma
   for await (const result of square.sentBatch(summary.batch).results()) total += result.ok ? result.value : 0;
   note(file, `${summary.state} ${summary.succeeded} ${summary.failed} ${total}`);
 });
-export const fanOut = app.task("fanOut", on("sums"), (count: number) => square.chainBatch(Array(count).fill(2), { then: sum.bind("fan") }));
+export const fanOut = app.task("fanOut", on("sums"), (count: number) =>
+  square.chainBatch(Array(count).fill(2), { then: sum.bind("fan") }),
+);
 export const slow = app.task("slow", on("progress"), () => {
   for (let done = 1; done <= 3; done++) currentJob().progress({ done, total: 10 });
   return hold("progress");
 });
 
-export const overdue = ["1s", "2s"].map((timeout) => app.task(`overdue ${timeout}`, on("overdue", { timeout, attempts: 1 }), () => {
-  currentJob().signal.addEventListener("abort", () => note("asked"));
-  return hold("overdue");
-}));
+export const overdue = ["1s", "2s"].map((timeout) =>
+  app.task(`overdue ${timeout}`, on("overdue", { timeout, attempts: 1 }), () => {
+    currentJob().signal.addEventListener("abort", () => note("asked"));
+    return hold("overdue");
+  }),
+);
 export const latecomer = app.task("latecomer", on("overdue", { attempts: 1 }), () => String(process.pid));
 export const heldUp = app.task("heldUp", on("held", { timeout: "2s", attempts: 1 }), async (steps: number) => {
   note("held");

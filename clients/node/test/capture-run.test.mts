@@ -13,10 +13,13 @@ const day = app.task("day", { attempts: 2 }, async (n: number) => {
 });
 const ended = app.task("ended", async ({ batch }: BatchSummary, how: string) => {
   const values: unknown[] = [how];
-  for await (const one of day.options({ queue: "bulk" }).sentBatch(batch).results()) values.push(one.ok ? one.value : "failed");
+  for await (const one of day.options({ queue: "bulk" }).sentBatch(batch).results())
+    values.push(one.ok ? one.value : "failed");
   note.chain(values);
 });
-const begin = app.task("begin", (days: number[]) => day.options({ queue: "bulk" }).chainBatch(days, { then: ended.bind("then"), onFailure: ended.bind("failure") }));
+const begin = app.task("begin", (days: number[]) =>
+  day.options({ queue: "bulk" }).chainBatch(days, { then: ended.bind("then"), onFailure: ended.bind("failure") }),
+);
 
 function start(t: TestContext) {
   const capture = startCapture();
@@ -32,7 +35,10 @@ test("a capture runs chains and batches", async (t) => {
   for (const count of [0, 2, 1001]) {
     await begin.send(Array(count).fill(1));
     const ran = await capture.run();
-    assert.deepEqual(ran.map((job) => job.task), ["begin", ...Array(count).fill("day"), "ended", "note"]);
+    assert.deepEqual(
+      ran.map((job) => job.task),
+      ["begin", ...Array(count).fill("day"), "ended", "note"],
+    );
     assert.equal(ran.filter((job) => job.queue === "bulk").length, count);
     assert.deepEqual(ran.at(-1)?.args, [["then", ...Array(count).fill(new Date(1))]]);
   }
@@ -45,7 +51,10 @@ test("it throws a failure, or retries the job", async (t) => {
   await assert.rejects(capture.run(), RangeError);
   await assert.rejects(sent.result(), JobFailed);
   const ran = await capture.run({ retry: true });
-  assert.deepEqual(ran.map((job) => job.task), ["begin", "day", "day", "day", "ended", "note"]);
+  assert.deepEqual(
+    ran.map((job) => job.task),
+    ["begin", "day", "day", "day", "ended", "note"],
+  );
   assert.deepEqual([ran.at(-1)?.args, capture.errors.length], [[["failure", "failed", new Date(2)]], 2]);
 });
 
@@ -53,8 +62,16 @@ test("it applies ids, and keeps results", async (t) => {
   const capture = start(t);
   await note.options({ id: "a" }).send("forgotten");
   capture.jobs.length = 0;
-  const tasks = [{ id: "a" }, { id: "b", replace: true }, { id: "c", untilFinished: true }].map((options) => note.options(options));
-  for (const [values, results] of [[[1, 2], [1, 1, 2, 2, 1, 1]], [[3], [1, 3, 3]]]) {
+  const tasks = [{ id: "a" }, { id: "b", replace: true }, { id: "c", untilFinished: true }].map((options) =>
+    note.options(options),
+  );
+  for (const [values, results] of [
+    [
+      [1, 2],
+      [1, 1, 2, 2, 1, 1],
+    ],
+    [[3], [1, 3, 3]],
+  ]) {
     const sent = [];
     for (const task of tasks) for (const value of values) sent.push(await task.send(value));
     await capture.run();
@@ -72,7 +89,12 @@ test("a hook around a job can fail it or snooze it", async (t) => {
     if (key === "twice") await run();
     throw new Error("cannot commit");
   });
-  for (const [key, text] of Object.entries({ commit: /cannot commit/, skip: /without calling/, twice: /only once/, locked: /after 5 attempts/ })) {
+  for (const [key, text] of Object.entries({
+    commit: /cannot commit/,
+    skip: /without calling/,
+    twice: /only once/,
+    locked: /after 5 attempts/,
+  })) {
     await task.options({ key }).send();
     await assert.rejects(capture.run({ limit: 5 }), text);
   }
@@ -91,24 +113,39 @@ test("a running job has a status, and its outcome is discarded if it is cancelle
   });
   const [sent, seen] = [await task.send(), [] as unknown[]];
   await assert.rejects(sent.result(), /runs no jobs before run/);
-  assert.deepEqual((await capture.run({ retry: true })).map((job) => job.task), ["t", "t"]);
+  assert.deepEqual(
+    (await capture.run({ retry: true })).map((job) => job.task),
+    ["t", "t"],
+  );
   assert.deepEqual(seen, ["running", 2, { done: 1 }, true, true, true]);
   assert.deepEqual([(await sent.info()).state, capture.errors], ["cancelled", []]);
 });
 
 test("a batch and a job in the outbox can be cancelled", async (t) => {
   const capture = start(t);
-  const row = await new App({ outbox: { idleCount: 0 } as never }).declare("row").options({ connection: {} as never }).send();
-  assert.deepEqual([(await row.status()).state, await row.cancel(), (await row.status()).state], ["ready", true, "cancelled"]);
+  const row = await new App({ outbox: { idleCount: 0 } as never })
+    .declare("row")
+    .options({ connection: {} as never })
+    .send();
+  assert.deepEqual(
+    [(await row.status()).state, await row.cancel(), (await row.status()).state],
+    ["ready", true, "cancelled"],
+  );
   const batch = await note.batch([1, 2], { onFailure: note });
   await assert.rejects(batch.wait(), /runs no jobs before run/);
   assert.deepEqual([(await batch.status()).pending, await batch.cancel(), (await batch.wait()).failed], [2, 2, 2]);
-  assert.deepEqual((await capture.run()).map((job) => job.how), ["onFailure"]);
+  assert.deepEqual(
+    (await capture.run()).map((job) => job.how),
+    ["onFailure"],
+  );
 });
 
 test("the App's queue is the default for its tasks", () => {
   const own = new App({ queue: "shop" });
-  assert.deepEqual([own.task("a", () => {}), own.declare("b"), own.declare("c", { queue: "mail" }), note].map((task) => task.queue), ["shop", "shop", "mail", "tasks"]);
+  assert.deepEqual(
+    [own.task("a", () => {}), own.declare("b"), own.declare("c", { queue: "mail" }), note].map((task) => task.queue),
+    ["shop", "shop", "mail", "tasks"],
+  );
   for (const queue of ["", "a b", 1, null]) assert.throws(() => new App({ queue: queue as never }), /queue's name/);
 });
 

@@ -9,7 +9,9 @@ const { startNode } = require("drmq/testing");
 
 test("queues and tasks that are made at import use the node of each test", async () => {
   const requests = [];
-  const real = http.createServer((request, response) => response.writeHead(400).end(String(requests.push(request.url))));
+  const real = http.createServer((request, response) =>
+    response.writeHead(400).end(String(requests.push(request.url))),
+  );
   await once(real.listen(0, "127.0.0.1").unref(), "listening");
   const url = (process.env.DRMQ_URL = `http://127.0.0.1:${real.address().port}`);
   const queues = [new Queue("a"), new Queue("b", { url, token: "secret" })];
@@ -19,13 +21,16 @@ test("queues and tasks that are made at import use the node of each test", async
   for (let round = 0; round < 2; round++) {
     const node = await startNode();
     // A module can also be imported during a test. The library does not take the second address for a local one.
-    if (round === 0) queues.push(new Queue("c"), new Queue("d", { url: url.replace("127.0.0.1", "[::ffff:127.0.0.1]") }));
+    if (round === 0)
+      queues.push(new Queue("c"), new Queue("d", { url: url.replace("127.0.0.1", "[::ffff:127.0.0.1]") }));
     for (const queue of queues) expect((await queue.send(1)).id).toBe("0:0");
     const stop = new AbortController();
     const worker = app.work({ signal: stop.signal });
     const value = { at: new Date(), list: [Buffer.from("x")] };
     expect(await (await echo.send(value)).result({ timeout: "60s" })).toEqual(value);
-    const day = await echo.options({ delay: Temporal.Duration.from("PT0.001S") }).send(Temporal.PlainDate.from("2030-01-02"));
+    const day = await echo
+      .options({ delay: Temporal.Duration.from("PT0.001S") })
+      .send(Temporal.PlainDate.from("2030-01-02"));
     expect((await day.result({ timeout: "60s" })).dayOfYear).toBe(2);
     stop.abort();
     await worker;

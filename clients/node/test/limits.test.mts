@@ -16,19 +16,31 @@ async function working(work: (signal: AbortSignal) => Promise<void>, body: () =>
 
 test("a soft timeout aborts the signal, and the handler's outcome counts", async () => {
   const [app, signals] = [new App(), [] as AbortSignal[]];
-  const options = { softTimeout: "100ms", attempts: 2, backoff: "1h", delays: [[SoftTimeout, 0]], keepResult: "1h" } as const;
+  const options = {
+    softTimeout: "100ms",
+    attempts: 2,
+    backoff: "1h",
+    delays: [[SoftTimeout, 0]],
+    keepResult: "1h",
+  } as const;
   const quick = app.task("quick", options, () => signals.push(currentJob().signal));
   const slow = app.task("slow", options, (isCaught: boolean) => {
     const { signal, attempt, isLastAttempt } = currentJob();
-    return sleep(300_000, 0, { signal }).catch((error: unknown) => (isCaught && isLastAttempt ? attempt : Promise.reject(error)));
+    return sleep(300_000, 0, { signal }).catch((error: unknown) =>
+      isCaught && isLastAttempt ? attempt : Promise.reject(error),
+    );
   });
-  for (const softTimeout of [0, "30min", "1h"] as const) assert.throws(() => app.task("wrong", { softTimeout }, () => {}), /softTimeout/);
-  await working((signal) => app.work({ signal, log() {} }), async () => {
-    await quick.send();
-    await assert.rejects((await slow.send(false)).result({ timeout: "60s" }), /SoftTimeout: The job exceeded/);
-    assert.equal(await (await slow.send(true)).result({ timeout: "60s" }), 2);
-    assert.equal(signals[0].aborted, false);
-  });
+  for (const softTimeout of [0, "30min", "1h"] as const)
+    assert.throws(() => app.task("wrong", { softTimeout }, () => {}), /softTimeout/);
+  await working(
+    (signal) => app.work({ signal, log() {} }),
+    async () => {
+      await quick.send();
+      await assert.rejects((await slow.send(false)).result({ timeout: "60s" }), /SoftTimeout: The job exceeded/);
+      assert.equal(await (await slow.send(true)).result({ timeout: "60s" }), 2);
+      assert.equal(signals[0].aborted, false);
+    },
+  );
 });
 
 test("a soft timeout ends a request of fetch or node:http", async (t) => {
@@ -43,18 +55,27 @@ test("a soft timeout ends a request of fetch or node:http", async (t) => {
     const { signal } = currentJob();
     return isFetch ? fetch(url, { signal }) : once(get(url, { signal }), "response");
   });
-  await working((signal) => app.work({ signal, log() {} }), async () => {
-    for (const isFetch of [true, false]) await assert.rejects((await task.send(isFetch)).result({ timeout: "60s" }), /failed: SoftTimeout/);
-    await until(async () => (await app.counts()).dead === 2 && (await app.failed()).length === 2);
-  });
+  await working(
+    (signal) => app.work({ signal, log() {} }),
+    async () => {
+      for (const isFetch of [true, false])
+        await assert.rejects((await task.send(isFetch)).result({ timeout: "60s" }), /failed: SoftTimeout/);
+      await until(async () => (await app.counts()).dead === 2 && (await app.failed()).length === 2);
+    },
+  );
 });
 
 test("a worker that has seen no outage also notices a missing schedule", async (t) => {
   const [app, lines, real] = [new App({ name: "shop", queue: "yearly" }), [] as string[], setInterval];
   const task = app.task("report", { cron: "0 3 1 1 *" }, () => {});
   t.mock.method(globalThis, "setInterval", (call: () => void, ms: number) => real(call, Math.min(ms, 100)));
-  await working((signal) => app.work({ signal, log: (line) => lines.push(line) }), () =>
-    until(() => task.unschedule("shop.report").then(() => lines.some((line) => line.includes("shop.report is missing")))));
+  await working(
+    (signal) => app.work({ signal, log: (line) => lines.push(line) }),
+    () =>
+      until(() =>
+        task.unschedule("shop.report").then(() => lines.some((line) => line.includes("shop.report is missing"))),
+      ),
+  );
 });
 
 test("a worker notices a schedule that is removed while it is declared", async (t) => {
@@ -77,11 +98,22 @@ test("a worker notices a schedule that is removed while it is declared", async (
 });
 
 test("the attempts of a plain job without an id", () =>
-  working((signal) => new Queue("plain").work((job) => assert.equal(job.isLastAttempt, true), { signal, attempts: 3, backoff: "1ms", log() {} }), async () => {
-    const sent = await new Queue("plain").send(1);
-    await until(() => sent.info().then(({ state, attemptsKnown }) => ["done", "gone"].includes(state) && attemptsKnown));
-    const { attempts, worker, startedAt, endedAt } = await sent.info();
-    assert.ok(attempts === 3 && worker && startedAt && endedAt);
-    const other = await new Queue("plain", { group: "idle" }).job(sent.id).info(); // its history has no such run
-    assert.deepEqual([other.attempts, other.attemptsKnown], [0, false]);
-  }));
+  working(
+    (signal) =>
+      new Queue("plain").work((job) => assert.equal(job.isLastAttempt, true), {
+        signal,
+        attempts: 3,
+        backoff: "1ms",
+        log() {},
+      }),
+    async () => {
+      const sent = await new Queue("plain").send(1);
+      await until(() =>
+        sent.info().then(({ state, attemptsKnown }) => ["done", "gone"].includes(state) && attemptsKnown),
+      );
+      const { attempts, worker, startedAt, endedAt } = await sent.info();
+      assert.ok(attempts === 3 && worker && startedAt && endedAt);
+      const other = await new Queue("plain", { group: "idle" }).job(sent.id).info(); // its history has no such run
+      assert.deepEqual([other.attempts, other.attemptsKnown], [0, false]);
+    },
+  ));

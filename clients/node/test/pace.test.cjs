@@ -8,7 +8,11 @@ const { performance } = require("node:perf_hooks");
 const { it } = require("node:test");
 const { HeldJob, Worker } = require(join(require.resolve("drmq"), "../worker/worker.js"));
 
-for (const [atOnce, idleMs, expected] of [[1, 0, 100], [1, 1000, 100], [100, 0, 5000]]) {
+for (const [atOnce, idleMs, expected] of [
+  [1, 0, 100],
+  [1, 1000, 100],
+  [100, 0, 5000],
+]) {
   it(`fetches ${expected} jobs of 1 ms if ${atOnce} run at once, with pauses of ${idleMs} ms`, (t) => {
     const worker = new Worker({}, [], { capacity: 100 }, {});
     let now = 1000;

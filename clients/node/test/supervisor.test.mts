@@ -4,7 +4,20 @@ import assert from "node:assert/strict";
 import { rmSync, writeFileSync } from "node:fs";
 import { describe, it } from "node:test";
 import * as tasks from "./app.mjs";
-import { COMMAND, crash, hasEnded, lines, node, proxy, range, results, start, supervise, until, wait } from "./support.mjs";
+import {
+  COMMAND,
+  crash,
+  hasEnded,
+  lines,
+  node,
+  proxy,
+  range,
+  results,
+  start,
+  supervise,
+  until,
+  wait,
+} from "./support.mjs";
 
 const go = (name: string) => writeFileSync(`${name}.go`, "");
 const started = (name: string, count = 1) => until(() => lines(name).length >= count);
@@ -49,7 +62,12 @@ describe("the supervised worker", { concurrency: 4 }, () => {
     await assert.rejects(jobs.splice(150, 1)[0].result(wait), /exited with status 0/);
     await jobs[298].result(wait);
     assert.deepEqual(await results(jobs), Array(299).fill(1));
-    assert.deepEqual(lines("short").map(Number).sort((a, b) => a - b), [...range(300), 150].sort((a, b) => a - b));
+    assert.deepEqual(
+      lines("short")
+        .map(Number)
+        .sort((a, b) => a - b),
+      [...range(300), 150].sort((a, b) => a - b),
+    );
   });
 
   it("fetches no jobs ahead that have a single attempt", async (t) => {
@@ -96,7 +114,10 @@ describe("the supervised worker", { concurrency: 4 }, () => {
     assert.deepEqual([await status, await results(jobs), lines("stop").map(hasEnded)], [0, [1, 1], [true, true]]);
   });
 
-  for (const [queue, limit] of [["hung", "100ms"], ["twice", "1h"]]) {
+  for (const [queue, limit] of [
+    ["hung", "100ms"],
+    ["twice", "1h"],
+  ]) {
     it(`returns a running job with its attempt ${queue === "hung" ? "at the limit for stopping" : "on a second signal"}`, async (t) => {
       const job = await tasks.holds[queue].send(queue);
       const worker = supervise(t, `--queues=${queue} --lease=1h --stop-timeout=${limit}`);
@@ -123,7 +144,10 @@ describe("the supervised worker", { concurrency: 4 }, () => {
     const jobs = await tasks.pid.sendMany(Array(60).fill([]));
     supervise(t, "--queues=pid --max-jobs=20");
     const pids = await results(jobs);
-    assert.deepEqual([...new Set(pids)].map((pid) => pids.filter((other) => other === pid).length), [20, 20, 20]);
+    assert.deepEqual(
+      [...new Set(pids)].map((pid) => pids.filter((other) => other === pid).length),
+      [20, 20, 20],
+    );
   });
 
   it("replaces a child that has grown", async (t) => {

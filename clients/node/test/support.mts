@@ -17,9 +17,11 @@ export const keep = { keepResult: "1h" };
 const seconds = 120 * Number(process.env.DRMQ_TIME_FACTOR ?? 1);
 export const wait = { timeout: `${seconds}s` };
 export const range = (length: number) => Array.from({ length }, (_, i) => i);
-export const tool = async (name: string, args: string) => (await promisify(execFile)(name, args.split(" "), { maxBuffer: 1 << 26 })).stdout;
+export const tool = async (name: string, args: string) =>
+  (await promisify(execFile)(name, args.split(" "), { maxBuffer: 1 << 26 })).stdout;
 export const lines = (file: string) => (existsSync(file) ? readFileSync(file, "utf8").split("\n").slice(0, -1) : []);
-export const results = <T,>(jobs: { result(options: typeof wait): Promise<T> }[]) => Promise.all(jobs.map((job) => job.result(wait)));
+export const results = <T,>(jobs: { result(options: typeof wait): Promise<T> }[]) =>
+  Promise.all(jobs.map((job) => job.result(wait)));
 
 /** CI may repeat a test that fails with an error of this name. */
 const timeout = (message: string) => Object.assign(new Error(message), { name: "TimeoutError" });
@@ -31,10 +33,16 @@ export async function until(isMet: () => unknown): Promise<void> {
 
 /** Fails the next attempt of each job, as a worker does that is killed after fetching them. */
 export async function crash(queue: string, count: number): Promise<void> {
-  const post = (route: string, body: object) => fetch(`${node.url}/consumer-groups/workers/topics/${queue}/${route}`, { method: "POST", body: JSON.stringify(body) });
+  const post = (route: string, body: object) =>
+    fetch(`${node.url}/consumer-groups/workers/topics/${queue}/${route}`, {
+      method: "POST",
+      body: JSON.stringify(body),
+    });
   const leases: string[] = [];
   await until(async () => {
-    const { messages } = (await (await post("receive", { max_messages: count, lease_ms: 600_000 })).json()) as { messages: { lease: string }[] };
+    const { messages } = (await (await post("receive", { max_messages: count, lease_ms: 600_000 })).json()) as {
+      messages: { lease: string }[];
+    };
     return leases.push(...messages.map((message) => message.lease)) === count;
   });
   assert.ok((await post("nack", { leases, crashed: true, delay_ms: 0 })).ok);
@@ -54,7 +62,8 @@ export function start(t: TestContext, command: string, args: string[], env = {})
   const program = {
     log: "",
     status: once(child, "close").then(([status, signal]) => status ?? signal),
-    says: (pattern: RegExp) => until(() => pattern.test(program.log)).catch(() => Promise.reject(timeout(`No ${pattern} in: ${program.log}`))),
+    says: (pattern: RegExp) =>
+      until(() => pattern.test(program.log)).catch(() => Promise.reject(timeout(`No ${pattern} in: ${program.log}`))),
     stop: (signal: NodeJS.Signals = "SIGTERM") => (child.kill(signal), program.status),
   };
   for (const stream of [child.stdout, child.stderr]) stream.on("data", (chunk) => (program.log += chunk));
@@ -63,16 +72,24 @@ export function start(t: TestContext, command: string, args: string[], env = {})
 }
 
 export const COMMAND = "node_modules/.bin/drmq-tasks-node";
-export const supervise = (t: TestContext, args: string, env = {}) => start(t, COMMAND, ["app.mjs", "--processes=1", ...args.split(" ")], env);
+export const supervise = (t: TestContext, args: string, env = {}) =>
+  start(t, COMMAND, ["app.mjs", "--processes=1", ...args.split(" ")], env);
 
 /** A proxy of the node's gateway. `edit` sees each request, and can change the response. */
-export async function proxy(t: TestContext, edit = (path: string, request: string, response: string): string | Promise<string> => response) {
+export async function proxy(
+  t: TestContext,
+  edit = (path: string, request: string, response: string): string | Promise<string> => response,
+) {
   const server = http.createServer(async (request, response) => {
     const body = await text(request).catch(() => "");
-    const inner = http.request(node.url + request.url, { method: request.method, headers: request.headers, agent: false }, async (reply) => {
-      const original = await text(reply).catch(() => "");
-      response.writeHead(reply.statusCode ?? 0).end(await edit(request.url ?? "", body, original));
-    });
+    const inner = http.request(
+      node.url + request.url,
+      { method: request.method, headers: request.headers, agent: false },
+      async (reply) => {
+        const original = await text(reply).catch(() => "");
+        response.writeHead(reply.statusCode ?? 0).end(await edit(request.url ?? "", body, original));
+      },
+    );
     inner.on("error", () => response.destroy()).end(body);
     response.on("close", () => inner.destroy());
   });

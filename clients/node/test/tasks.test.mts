@@ -24,7 +24,9 @@ describe("tasks", { concurrency: 4 }, () => {
     process.on("warning", ({ message }) => warnings.push(message));
     for (const idsPerTask of [false, true]) {
       const app = new App({ idsPerTask });
-      const [charge, ship] = ["charge", "ship"].map((name) => app.task(name, { queue: `ids-${idsPerTask}`, keepResult: "1h" }, () => name));
+      const [charge, ship] = ["charge", "ship"].map((name) =>
+        app.task(name, { queue: `ids-${idsPerTask}`, keepResult: "1h" }, () => name),
+      );
       work(t, app);
       assert.equal(await (await charge.options({ id: "order-42" }).send()).result(wait), "charge");
       for (const job of [await ship.options({ id: "order-42" }).send(), ship.job("order-42")]) {
@@ -38,7 +40,8 @@ describe("tasks", { concurrency: 4 }, () => {
     }
     assert.equal(warnings.filter((text) => text.includes("idsPerTask")).length, 1);
 
-    for (const name of ["charge", "mail", "mail"]) await new App().declare(name, { queue: "replaced-task" }).options({ id: "42", replace: true }).send();
+    for (const name of ["charge", "mail", "mail"])
+      await new App().declare(name, { queue: "replaced-task" }).options({ id: "42", replace: true }).send();
     assert.equal(warnings.filter((text) => text.includes("has replaced another task's job")).length, 1);
   });
 
@@ -46,8 +49,12 @@ describe("tasks", { concurrency: 4 }, () => {
     const server = createServer((socket) => socket.destroy());
     t.after(() => server.close());
     await once(server.listen(0, "127.0.0.1"), "listening");
-    const queue = new Queue("away", { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, timeout: "1h" });
-    for (const id of ["0:0", "invoice-4711"]) await assert.rejects(queue.job(id).result({ timeout: "100ms" }), GatewayError);
+    const queue = new Queue("away", {
+      url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+      timeout: "1h",
+    });
+    for (const id of ["0:0", "invoice-4711"])
+      await assert.rejects(queue.job(id).result({ timeout: "100ms" }), GatewayError);
   });
 
   it("keep the types of their arguments and results", async (t) => {
@@ -55,11 +62,19 @@ describe("tasks", { concurrency: 4 }, () => {
     assert.equal(await tool("drmq-recv", "types -e"), '{"task":"find","args":[[]]}\n');
     supervise(t, "--queues=types");
     const price = new tasks.Money("0.10");
-    const result: { at: Date; price?: tasks.Money } = await (await tasks.later.send(new Date(0), undefined, price)).result(wait);
+    const result: { at: Date; price?: tasks.Money } = await (
+      await tasks.later.send(new Date(0), undefined, price)
+    ).result(wait);
     assert.deepEqual(result, { at: new Date(864e5), price });
     const found: string | null = await empty.result(wait);
     assert.equal(found, null);
-    for (const value of [2n ** 70n, Buffer.from([0, 255]), { $type: "datetime", value: [new Date(1)] }, JSON.parse('{"__proto__":1}'), '"'.repeat(99_000)])
+    for (const value of [
+      2n ** 70n,
+      Buffer.from([0, 255]),
+      { $type: "datetime", value: [new Date(1)] },
+      JSON.parse('{"__proto__":1}'),
+      '"'.repeat(99_000),
+    ])
       assert.deepEqual(await (await tasks.echo.send(value)).result(wait), value);
     for (const value of [new Map(), NaN, () => {}]) await assert.rejects(tasks.echo.send(value), TypeError);
     void (async () => {
@@ -116,7 +131,9 @@ describe("tasks", { concurrency: 4 }, () => {
       if (path.endsWith("/nack")) for (const lease of leases) delays.set(lease, reject ? undefined : delay_ms);
       if (!path.endsWith("/receive") || max_attempts !== 35) return response;
       const messages = JSON.parse(response).messages.filter((message: { attempt: number }) => message.attempt === 1);
-      return JSON.stringify({ messages: messages.map((message: { offset: number }) => ({ ...message, attempt: message.offset + 1 })) });
+      return JSON.stringify({
+        messages: messages.map((message: { offset: number }) => ({ ...message, attempt: message.offset + 1 })),
+      });
     });
     const jobs = await tasks.outage.sendMany(Array(35).fill([]));
     supervise(t, "--queues=outage", { DRMQ_TEST_URL: url });
@@ -138,7 +155,9 @@ describe("tasks", { concurrency: 4 }, () => {
   it("fail alone if their chained job cannot be stored", async (t) => {
     const app = new App();
     const [good, bad] = ["stored", "not a name"].map((queue) => app.declare("next", { queue }));
-    const first = app.task("first", { queue: "unstored", attempts: 1, ...keep }, (n: number) => (n === 25 ? bad : good).chain(n));
+    const first = app.task("first", { queue: "unstored", attempts: 1, ...keep }, (n: number) =>
+      (n === 25 ? bad : good).chain(n),
+    );
     const jobs = await first.sendMany(range(30).map((n) => [n]));
     work(t, app);
     await assert.rejects(jobs.splice(25, 1)[0].result(wait), /Cannot store the result or the further jobs/);
@@ -166,7 +185,13 @@ describe("tasks", { concurrency: 4 }, () => {
     for await (const result of mixed.results()) outcomes.push(result.ok ? result.value : /negative/.test(result.error));
     assert.deepEqual(outcomes, [4, true, 9]);
     assert.deepEqual(["large", "large-failed", "mixed", "mixed-failed", "empty", "fan", "unsent"].map(lines), [
-      [`succeeded ${count} 0 ${9 * count}`], [], [], ["failed 2 1 13"], ["succeeded 0 0 0"], [`succeeded ${count} 0 ${4 * count}`], [],
+      [`succeeded ${count} 0 ${9 * count}`],
+      [],
+      [],
+      ["failed 2 1 13"],
+      ["succeeded 0 0 0"],
+      [`succeeded ${count} 0 ${4 * count}`],
+      [],
     ]);
   });
 
@@ -218,7 +243,12 @@ describe("tasks", { concurrency: 4 }, () => {
     const log = work(t, app);
     assert.equal(await (await task.options({ headers: { user: "zoë" } }).send()).result(wait), "zoë");
     await assert.rejects((await task.options({ headers: { user: "nobody" } }).send()).result(wait), /locked out/);
-    assert.deepEqual(seen, ["before who who-1", "after undefined", "before who who-1", "after PermanentFailure: locked out"]);
+    assert.deepEqual(seen, [
+      "before who who-1",
+      "after undefined",
+      "before who who-1",
+      "after PermanentFailure: locked out",
+    ]);
     assert.match(log.join(), /has succeeded\nA hook failed after it: Error: a broken hook/);
     await assert.rejects(task.options({ headers: { "Drmq-Batch": "0:0" } }).send(), /reserved/);
   });
@@ -256,13 +286,20 @@ describe("tasks", { concurrency: 4 }, () => {
     assert.equal(await worker.stop(), 0); // which exports the remaining spans
     const spans = lines("spans").map((line) => JSON.parse(line));
     assert.equal(new Set(spans.map((span) => span.trace)).size, 1);
-    assert.deepEqual(spans.map((span) => `${spans.find(({ id }) => id === span.parent)?.name} > ${span.name}, ${span.kind}, ${span.status}`).sort(), [
-      "process first > process second, CONSUMER, ERROR",
-      "process first > query, INTERNAL, UNSET",
-      "request > send first, PRODUCER, UNSET",
-      "send first > process first, CONSUMER, UNSET", // it was snoozed
-      "send first > process first, CONSUMER, UNSET",
-      "undefined > request, INTERNAL, UNSET",
-    ]);
+    assert.deepEqual(
+      spans
+        .map(
+          (span) => `${spans.find(({ id }) => id === span.parent)?.name} > ${span.name}, ${span.kind}, ${span.status}`,
+        )
+        .sort(),
+      [
+        "process first > process second, CONSUMER, ERROR",
+        "process first > query, INTERNAL, UNSET",
+        "request > send first, PRODUCER, UNSET",
+        "send first > process first, CONSUMER, UNSET", // it was snoozed
+        "send first > process first, CONSUMER, UNSET",
+        "undefined > request, INTERNAL, UNSET",
+      ],
+    );
   });
 });

@@ -56,8 +56,17 @@ it("a supervised worker returns each class unchanged, and declares a schedule fr
   );
   start(t, COMMAND, ["temporal-app.mjs", "--processes=1"]);
   const day = noon.toPlainDate();
-  const values = [noon, noon.toInstant(), noon.toPlainDateTime(), noon.toPlainTime(), duration("P1Y2M3DT4H"),
-    day, day.withCalendar("gregory"), day.toPlainYearMonth(), day.toPlainMonthDay()];
+  const values = [
+    noon,
+    noon.toInstant(),
+    noon.toPlainDateTime(),
+    noon.toPlainTime(),
+    duration("P1Y2M3DT4H"),
+    day,
+    day.withCalendar("gregory"),
+    day.toPlainYearMonth(),
+    day.toPlainMonthDay(),
+  ];
   const echo = new App({ queue: "clock" }).declare<[object[]], object[]>("echo", { keepResult: duration("PT1H") });
   const result = await (await echo.send(values)).result(wait);
   const describe = (value: object) => [value.constructor, String(value)];

@@ -10,13 +10,18 @@ const exporter: SpanExporter = {
     for (const span of spans) {
       const { traceId, spanId } = span.spanContext();
       const fields = { name: span.name, kind: SpanKind[span.kind], status: SpanStatusCode[span.status.code] };
-      appendFileSync("spans", `${JSON.stringify({ ...fields, trace: traceId, id: spanId, parent: span.parentSpanContext?.spanId })}\n`);
+      appendFileSync(
+        "spans",
+        `${JSON.stringify({ ...fields, trace: traceId, id: spanId, parent: span.parentSpanContext?.spanId })}\n`,
+      );
     }
     done({ code: 0 });
   },
   async shutdown() {},
 };
-const provider = new NodeTracerProvider({ spanProcessors: [new BatchSpanProcessor(exporter, { scheduledDelayMillis: 600_000 })] });
+const provider = new NodeTracerProvider({
+  spanProcessors: [new BatchSpanProcessor(exporter, { scheduledDelayMillis: 600_000 })],
+});
 provider.register();
 const tracer = trace.getTracer("shop");
 
@@ -28,4 +33,5 @@ const first = app.task("first", { queue: "traced" }, () => {
   second.chain();
 });
 
-if (require.main === module) void tracer.startActiveSpan("request", (span) => first.send().then(() => span.end())).then(() => provider.shutdown());
+if (require.main === module)
+  void tracer.startActiveSpan("request", (span) => first.send().then(() => span.end())).then(() => provider.shutdown());

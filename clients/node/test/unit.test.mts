@@ -29,15 +29,32 @@ it("a capture records what a called task sends", async (t) => {
   const sent = await echo.options({ startAt: noon, expires: "1s" }).send(3);
   await echo.schedule("nightly", { every: "1d", expires: "1h" }, 4);
   await new Queue("plain").send([5]);
-  assert.deepEqual(capture.jobs.map(({ how, queue, task, args, data }) => [how, queue, task ? args : data]), [
-    ["chain", "echo", [noon]], ["batch", "echo", [1n]], ["then", "tasks", [1]], ["send", "echo", [3]], ["schedule", "echo", [4]], ["send", "plain", [5]],
-  ]);
-  assert.deepEqual([capture.jobs[3].options.deliver_at_ms, capture.jobs[3].options.ttl_ms, capture.jobs[4].options.ttl_ms], [+noon, 1000, 3_600_000]);
-  assert.deepEqual(capture.progress.map(({ done }) => done), [1, 2, 1, 2]);
+  assert.deepEqual(
+    capture.jobs.map(({ how, queue, task, args, data }) => [how, queue, task ? args : data]),
+    [
+      ["chain", "echo", [noon]],
+      ["batch", "echo", [1n]],
+      ["then", "tasks", [1]],
+      ["send", "echo", [3]],
+      ["schedule", "echo", [4]],
+      ["send", "plain", [5]],
+    ],
+  );
+  assert.deepEqual(
+    [capture.jobs[3].options.deliver_at_ms, capture.jobs[3].options.ttl_ms, capture.jobs[4].options.ttl_ms],
+    [+noon, 1000, 3_600_000],
+  );
+  assert.deepEqual(
+    capture.progress.map(({ done }) => done),
+    [1, 2, 1, 2],
+  );
   assert.equal(await sum.call(capture.batch([2, new Error()]), 1), 103);
   await echo.batch(range(2500));
   assert.deepEqual(capture.jobs.at(-1)?.args, [2499]);
-  await new App({ outbox: { idleCount: 0 } as never }).declare("row").options({ connection: {} as never }).send(noon);
+  await new App({ outbox: { idleCount: 0 } as never })
+    .declare("row")
+    .options({ connection: {} as never })
+    .send(noon);
   assert.deepEqual([capture.jobs.at(-1)?.how, capture.jobs.at(-1)?.args], ["outbox", [noon]]);
   for (const value of [new Set(), "map"]) await assert.rejects(echo.call(value), /cannot be written as JSON/);
   await assert.rejects(echo.options({ startAt: new Date(NaN) }).send(1), /valid Date/);
@@ -49,16 +66,37 @@ it("an object that is an id or a key gives its own string, or else its JSON", as
   t.after(() => capture.close());
   class Hidden {
     readonly #text = "a1";
-    toString() { return this.#text; }
+    toString() {
+      return this.#text;
+    }
   }
   const queue = new Queue("plain");
   const perTask = new App({ idsPerTask: true }).declare("t");
-  const plain = [7, {}, { a: 1 }, { toString: 1 }, ["a,b"], Buffer.of(255), Object.create(null), runInNewContext("({ a: 1 })"), { toJSON: () => [1], toString: () => "x" }];
-  const own = [[new Hidden(), "a1"], [{ toJSON: () => "b2", toString: () => "x" }, "b2"], [noon, noon.toISOString()], [7n, "7"], ["{}", "{}"]];
+  const plain = [
+    7,
+    {},
+    { a: 1 },
+    { toString: 1 },
+    ["a,b"],
+    Buffer.of(255),
+    Object.create(null),
+    runInNewContext("({ a: 1 })"),
+    { toJSON: () => [1], toString: () => "x" },
+  ];
+  const own = [
+    [new Hidden(), "a1"],
+    [{ toJSON: () => "b2", toString: () => "x" }, "b2"],
+    [noon, noon.toISOString()],
+    [7n, "7"],
+    ["{}", "{}"],
+  ];
   for (const [id, text] of [...own, ...plain.map((value) => [value, JSON.stringify(value)])]) {
     await queue.send(1, { id, key: id });
     await perTask.options({ id, key: id }).send();
-    assert.deepEqual(capture.jobs.slice(-2).flatMap(({ options }) => [options.dedup_id, options.key]), [text, text, `t:${text}`, text]);
+    assert.deepEqual(
+      capture.jobs.slice(-2).flatMap(({ options }) => [options.dedup_id, options.key]),
+      [text, text, `t:${text}`, text],
+    );
   }
   assert.equal(queue.job(new Hidden() as never).id, "id:a1");
   for (const id of [new Set([1]), Promise.resolve(1), new Date(NaN), NaN] as never[]) {
@@ -91,7 +129,10 @@ it("an expired job says so, and its batch ends", async () => {
 it("a stored error has its causes and the application's frames", async (t) => {
   const [own, stop] = [new App(), new AbortController()];
   const broken = own.task("broken", { queue: "broken", attempts: 1 }, function charge(n: number) {
-    let cause: Error = new AggregateError([Object.assign(new Error("refused"), { code: "ECONNREFUSED" }), "text"], "all failed");
+    let cause: Error = new AggregateError(
+      [Object.assign(new Error("refused"), { code: "ECONNREFUSED" }), "text"],
+      "all failed",
+    );
     for (let i = 0; i < n; i++) cause = new Error(`begin ${"ü".repeat(2000)} end`, { cause });
     throw new TypeError("no payment", { cause });
   });
@@ -106,7 +147,10 @@ it("a stored error has its causes and the application's frames", async (t) => {
   const frame = String.raw`  at \S*charge \S*unit.test.mjs:\d+:\d+\)`;
   const expected = `^TypeError: no payment\n${frame}\nCaused by: AggregateError: all failed\n${frame}\nIncluding: Error: refused .ECONNREFUSED.\n${frame}\nIncluding: 'text'$`;
   assert.match(await errorOf(0), RegExp(expected));
-  assert.match(await errorOf(20), RegExp(`^TypeError: no payment\n${frame}\nCaused by: Error: begin ü+ ... ü+ end\n.*Including: 'text'$`, "s"));
+  assert.match(
+    await errorOf(20),
+    RegExp(`^TypeError: no payment\n${frame}\nCaused by: Error: begin ü+ ... ü+ end\n.*Including: 'text'$`, "s"),
+  );
   const fromPython = { task: model.name, args: [{ $type: "drmq.model", name: "Order", value: { count: 2 } }] };
   assert.equal(await (await new Queue("broken").send(fromPython, keep)).result(wait), 2);
 });
@@ -122,7 +166,12 @@ it("an id can be a number, and a position names the job of any task", async (t) 
     assert.deepEqual([await same.job(id).result(wait), await chain.job(sent.id).result(wait)], [id, id]);
   }
   await chain.send();
-  await until(() => same.job(5).info().catch(() => false));
+  await until(() =>
+    same
+      .job(5)
+      .info()
+      .catch(() => false),
+  );
   const batch = () => same.options({ id: "заказ" }).batch([1]);
   assert.equal((await batch()).id, (await batch()).id);
 });
@@ -135,7 +184,8 @@ it("a result that cannot be stored fails only a job that asks for it", async (t)
   await assert.rejects((await task.send(0)).result(wait), NoResult);
   const [batch, outcomes] = [await task.batch(range(3)), [] as unknown[]];
   assert.equal((await batch.wait(wait)).state, "succeeded");
-  for await (const result of batch.results()) outcomes.push(result.ok ? result.value : await task.job(result.job).result(wait).catch(String));
+  for await (const result of batch.results())
+    outcomes.push(result.ok ? result.value : await task.job(result.job).result(wait).catch(String));
   assert.match(outcomes.join("\n"), /^NoResult: .* has succeeded, .* not JSON.*\nNoResult: .* the limit is 200000\n2$/);
   assert.equal((await (await task.options(keep).batch(range(3))).wait(wait)).failed, 2);
 });
@@ -148,12 +198,18 @@ it("a capture passes a snooze on, and wrong limits and replacements fail at once
   capture.snoozes = 2;
   assert.equal(await task.call(), 2);
   for (const after of ["5", -1, "31d", undefined]) assert.throws(() => new Snooze(after as never), /Snooze/);
-  for (const limits of [{ rate: 10 }, { rate: "0/s" }, { concurrency: 1.5 }, { concurency: 1 }]) assert.throws(() => app.queue("echo", limits as never), /must|Unknown/);
-  for (const options of [{ replace: true }, { id: "a", maxWait: 1 }, { id: "a", replace: true, untilFinished: true }]) await assert.rejects(task.options(options).send(), /needs/);
+  for (const limits of [{ rate: 10 }, { rate: "0/s" }, { concurrency: 1.5 }, { concurency: 1 }])
+    assert.throws(() => app.queue("echo", limits as never), /must|Unknown/);
+  for (const options of [{ replace: true }, { id: "a", maxWait: 1 }, { id: "a", replace: true, untilFinished: true }])
+    await assert.rejects(task.options(options).send(), /needs/);
 });
 
 it("one call can mix replacing jobs with others", async () => {
-  const sent = await new Queue("mixed").sendMany([{ data: 0, id: "a" }, { data: 1, id: "a", replace: true }, { data: 2 }]);
+  const sent = await new Queue("mixed").sendMany([
+    { data: 0, id: "a" },
+    { data: 1, id: "a", replace: true },
+    { data: 2 },
+  ]);
   assert.deepEqual(await Promise.all(sent.map(async (job) => (await job.info()).job)), ["0:1", "0:1", "0:2"]);
 });
 
@@ -162,7 +218,11 @@ it("a result is found after the cluster has forgotten the replaced position", as
   const first = await queue.send(0, { ...options, delay: "1h" });
   const worker = queue.work((job) => job.data, { signal: stop.signal });
   t.after(() => (stop.abort(), worker));
-  await until(async () => (await queue.sendMany(range(200).map((data) => ({ ...options, data, delay: "1h" })))) && (await first.status()).state !== "delayed");
+  await until(
+    async () =>
+      (await queue.sendMany(range(200).map((data) => ({ ...options, data, delay: "1h" })))) &&
+      (await first.status()).state !== "delayed",
+  );
   await queue.send("last", options);
   assert.equal(await first.result(wait), "last");
 });

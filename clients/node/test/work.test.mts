@@ -6,9 +6,15 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Handler, Interrupted, PermanentFailure, Queue, Retry, type WorkOptions } from "drmq";
 import { crash, keep, lines, node, proxy, range, results, start, tool, until, wait } from "./support.mjs";
 
-const send = <R,>(queue: Queue<number, R>, count: number) => queue.sendMany(range(count).map((data) => ({ data, ...keep })));
+const send = <R,>(queue: Queue<number, R>, count: number) =>
+  queue.sendMany(range(count).map((data) => ({ data, ...keep })));
 const program = (t: TestContext, code: string, env = {}) =>
-  start(t, process.execPath, ["-e", `const { Queue } = require("drmq"), { appendFileSync } = require("node:fs"); ${code}`], env);
+  start(
+    t,
+    process.execPath,
+    ["-e", `const { Queue } = require("drmq"), { appendFileSync } = require("node:fs"); ${code}`],
+    env,
+  );
 
 /** Works until the test ends, and returns the log. */
 function work<D, R>(t: TestContext, queue: Queue<D, R>, handler: Handler<D, R>, options: WorkOptions = {}): string[] {
@@ -23,11 +29,14 @@ await tool("drmqctl", "groups alter workers --backoff 10ms");
 describe("a Queue", { concurrency: 4 }, () => {
   it("runs blocking handlers once", async (t) => {
     const jobs = await send(new Queue("blocks"), 8);
-    program(t, `new Queue("blocks").work(({ data, attempt }) => {
+    program(
+      t,
+      `new Queue("blocks").work(({ data, attempt }) => {
       appendFileSync("blocks", data + "\\n");
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, data === 0 ? 5000 : 100);
       return attempt;
-    }, { concurrency: 8, lease: "4s" });`);
+    }, { concurrency: 8, lease: "4s" });`,
+    );
     assert.deepEqual([await results(jobs), lines("blocks").length], [Array(8).fill(1), 8]);
   });
 
@@ -46,7 +55,10 @@ describe("a Queue", { concurrency: 4 }, () => {
   it("uses a single attempt only for the job that has started", async (t) => {
     const queue = new Queue<number>("single");
     const jobs = await send(queue, 1);
-    await program(t, `new Queue("single").work(() => process.kill(process.pid, "SIGKILL"), { lease: "1s", attempts: 1 });`).status;
+    await program(
+      t,
+      `new Queue("single").work(() => process.kill(process.pid, "SIGKILL"), { lease: "1s", attempts: 1 });`,
+    ).status;
     let isDropped = false;
     const { url } = await proxy(t, (path, _, response) => {
       if (path.endsWith("/receive") && response.includes('"confirm":true')) isDropped = true;
@@ -69,11 +81,16 @@ describe("a Queue", { concurrency: 4 }, () => {
     let running = 0;
     const seen: number[] = [];
     await crash("fetched", 40);
-    work(t, queue, async () => {
-      seen.push(++running);
-      await until(() => seen.length !== 17); // the first job after those that run alone waits for company
-      running--;
-    }, { concurrency: 4 });
+    work(
+      t,
+      queue,
+      async () => {
+        seen.push(++running);
+        await until(() => seen.length !== 17); // the first job after those that run alone waits for company
+        running--;
+      },
+      { concurrency: 4 },
+    );
     await results(jobs);
     assert.deepEqual(seen.slice(0, 18), [...Array(17).fill(1), 2]);
   });
@@ -81,7 +98,12 @@ describe("a Queue", { concurrency: 4 }, () => {
   it("gives up a handler at its time limit", async (t) => {
     const queue = new Queue<number>("hangs");
     const signals: AbortSignal[] = [];
-    const log = work(t, queue, ({ attempt, signal }) => (attempt > 1 ? attempt : new Promise(() => signals.push(signal))), { timeout: 100 });
+    const log = work(
+      t,
+      queue,
+      ({ attempt, signal }) => (attempt > 1 ? attempt : new Promise(() => signals.push(signal))),
+      { timeout: 100 },
+    );
     assert.deepEqual([await results(await send(queue, 1)), signals[0].aborted], [[2], true]);
     assert.match(log.join(), /time limit of 100 ms/);
   });
@@ -89,26 +111,35 @@ describe("a Queue", { concurrency: 4 }, () => {
   it("lets the lease run out if a handler blocks beyond its time limit", async (t) => {
     const queue = new Queue<number>("frozen");
     const jobs = await send(queue, 1);
-    await program(t, `new Queue("frozen").work(() => {
+    await program(
+      t,
+      `new Queue("frozen").work(() => {
       console.log("begun");
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
-    }, { lease: "1s", timeout: 100 });`).says(/begun/);
+    }, { lease: "1s", timeout: 100 });`,
+    ).says(/begun/);
     work(t, queue, () => "other");
     assert.deepEqual(await results(jobs), ["other"]);
   });
 
   it("logs a job that runs for minutes", async (t) => {
     await send(new Queue("long"), 1);
-    await program(t, `new Queue("long").work(() => new Promise(() => {
+    await program(
+      t,
+      `new Queue("long").work(() => new Promise(() => {
       const later = performance.now() + 301_000;
       Object.defineProperty(performance, "now", { value: () => later });
-    }));`).says(/Job 0:0 of queue long has been running for 5 minutes/);
+    }));`,
+    ).says(/Job 0:0 of queue long has been running for 5 minutes/);
   });
 
   it("stops in spite of a hung handler, and counts no attempt for that", async (t) => {
     const queue = new Queue<number>("stuck");
     const [jobs, stop] = [await send(queue, 1), new AbortController()];
-    await assert.rejects(queue.work(() => new Promise(() => stop.abort()), { signal: stop.signal, stopTimeout: 10, lease: "1h" }), Interrupted);
+    await assert.rejects(
+      queue.work(() => new Promise(() => stop.abort()), { signal: stop.signal, stopTimeout: 10, lease: "1h" }),
+      Interrupted,
+    );
     work(t, queue, ({ attempt, delivery }) => [attempt, delivery]);
     assert.deepEqual(await results(jobs), [[1, 2]]);
   });
@@ -117,9 +148,15 @@ describe("a Queue", { concurrency: 4 }, () => {
     const queue = new Queue<number>("delays");
     const errors = [new Retry({ after: "5min" }), new RangeError(), new Error()];
     await send(queue, 3);
-    const log = work(t, queue, ({ data }) => Promise.reject(errors[data]), { backoff: "1h", delays: [[RangeError, "2h"]] });
+    const log = work(t, queue, ({ data }) => Promise.reject(errors[data]), {
+      backoff: "1h",
+      delays: [[RangeError, "2h"]],
+    });
     await until(async () => (await queue.job("0:2").status()).state === "retrying");
-    assert.deepEqual(log.map((line) => /due again in (\d+) s/.exec(line)?.[1]), ["300", "7200", "3600"]);
+    assert.deepEqual(
+      log.map((line) => /due again in (\d+) s/.exec(line)?.[1]),
+      ["300", "7200", "3600"],
+    );
   });
 
   it("logs that the breaker has paused its queue", async (t) => {
@@ -142,12 +179,17 @@ describe("a Queue", { concurrency: 4 }, () => {
     const seen: unknown[] = [];
     const sent = await first.send(1, { headers: { a: "b" }, ...keep });
     work(t, second, ({ data, headers }) => seen.push(data, headers.c));
-    work(t, first, async (job) => {
-      assert.throws(() => job.progress({ message: "ü".repeat(600) }), /limit is 1024/);
-      job.progress({ done: 1 });
-      await until(async () => (await sent.status()).progress);
-      job.chain(second, job.headers.a, { headers: { c: "d" } });
-    }, { attempts: 1 });
+    work(
+      t,
+      first,
+      async (job) => {
+        assert.throws(() => job.progress({ message: "ü".repeat(600) }), /limit is 1024/);
+        job.progress({ done: 1 });
+        await until(async () => (await sent.status()).progress);
+        job.chain(second, job.headers.a, { headers: { c: "d" } });
+      },
+      { attempts: 1 },
+    );
     await sent.result(wait);
     await until(() => seen.length > 0);
     assert.deepEqual(seen, ["b", "d"]);
@@ -175,7 +217,10 @@ describe("a Queue", { concurrency: 4 }, () => {
     const stop = new AbortController();
     const handler = ({ data }: { data: number }) => void (seen.push(data) === 8000 && stop.abort());
     await new Queue<number>("distant", { url }).work(handler, { concurrency: 1000, lease: "1h", signal: stop.signal });
-    assert.deepEqual(seen.sort((a, b) => a - b), range(8000));
+    assert.deepEqual(
+      seen.sort((a, b) => a - b),
+      range(8000),
+    );
     assert.ok(most > 1);
   });
 
@@ -188,7 +233,11 @@ describe("a Queue", { concurrency: 4 }, () => {
   });
 
   it("creates a queue that deletes finished jobs, or says how", async (t) => {
-    for (const args of ["users add app --no-password", "acl allow app read,write --topic mail", "acl allow app read --topic foreign"])
+    for (const args of [
+      "users add app --no-password",
+      "acl allow app read,write --topic mail",
+      "acl allow app read --topic foreign",
+    ])
       await tool("drmqctl", args);
     const token = await tool("drmqctl", "tokens create app");
     await new Queue("mail", { token }).send(1);
@@ -197,21 +246,37 @@ describe("a Queue", { concurrency: 4 }, () => {
       Promise.allSettled([task.send().catch(console.log), new Queue("foreign").send(1).catch(console.log)]);`;
     const sender = program(t, code, { DRMQ_TEST_URL: "", DRMQ_TOKEN: token });
     await sender.status;
-    assert.equal(sender.log.match(/GatewayError: .* drmqctl topics create foreign --partitions 1 --cleanup acked/g)?.length, 2);
+    assert.equal(
+      sender.log.match(/GatewayError: .* drmqctl topics create foreign --partitions 1 --cleanup acked/g)?.length,
+      2,
+    );
   });
 
   it("declares only a group that it knows, and brings a deleted queue back with its policy", async (t) => {
     const policy = async (name: string) => {
-      const { cleanup, group } = JSON.parse(await tool("drmqctl", `topics describe ${name} --json`)) as Record<string, string | null>;
+      const { cleanup, group } = JSON.parse(await tool("drmqctl", `topics describe ${name} --json`)) as Record<
+        string,
+        string | null
+      >;
       return `${cleanup} ${group}`;
     };
-    for (const args of ["users add sender --no-password", "acl allow sender write --topic denied"]) await tool("drmqctl", args);
+    for (const args of ["users add sender --no-password", "acl allow sender write --topic denied"])
+      await tool("drmqctl", args);
     const denied = new Queue("denied", { group: "billing", token: await tool("drmqctl", "tokens create sender") });
     const [named, served] = [new Queue("named", { group: "billing" }), new Queue("served")];
     work(t, served, () => {});
-    for (const queue of [new Queue("guessed"), new Queue("guessed", { group: "billing" }), denied, named, served]) await queue.send(1);
-    assert.deepEqual(await Promise.all(["guessed", "denied", "served"].map(policy)), ["acked null", "acked null", "acked workers"]);
-    for (const use of [() => named.send(1), () => named.send(1, { id: "a" }), () => named.schedule("named", 1, { every: "1d" })]) {
+    for (const queue of [new Queue("guessed"), new Queue("guessed", { group: "billing" }), denied, named, served])
+      await queue.send(1);
+    assert.deepEqual(await Promise.all(["guessed", "denied", "served"].map(policy)), [
+      "acked null",
+      "acked null",
+      "acked workers",
+    ]);
+    for (const use of [
+      () => named.send(1),
+      () => named.send(1, { id: "a" }),
+      () => named.schedule("named", 1, { every: "1d" }),
+    ]) {
       await tool("drmqctl", "topics delete named --yes");
       await use();
       assert.equal(await policy("named"), "acked billing");
@@ -220,7 +285,8 @@ describe("a Queue", { concurrency: 4 }, () => {
 
   it("lets the declaration of a sender yield to a group that has joined", async (t) => {
     await new Queue("yielding", { group: "billing" }).send(1);
-    const decider = async () => (JSON.parse(await tool("drmqctl", "jobs show yielding 0:0 --json")) as { group: string }).group;
+    const decider = async () =>
+      (JSON.parse(await tool("drmqctl", "jobs show yielding 0:0 --json")) as { group: string }).group;
     assert.equal(await decider(), "billing");
     await new Promise((resolve) => work(t, new Queue("yielding", { group: "mailers" }), resolve));
     assert.equal(await decider(), "mailers");

@@ -45,7 +45,11 @@ export class Codec {
   readonly #encoders: [name: string, matches: (value: object) => boolean, encode: (value: never) => unknown][] = [
     // These checks also hold for the objects of another realm, which is where Jest runs tests.
     ["datetime", isDate, (date: Date) => date.toISOString()],
-    ["bytes", (value) => Object.prototype.toString.call(value) === "[object Uint8Array]", (bytes: Uint8Array) => Buffer.from(bytes).toString("base64")],
+    [
+      "bytes",
+      (value) => Object.prototype.toString.call(value) === "[object Uint8Array]",
+      (bytes: Uint8Array) => Buffer.from(bytes).toString("base64"),
+    ],
   ];
 
   readonly #decoders = new Map<unknown, (value: never) => unknown>([
@@ -68,27 +72,33 @@ export class Codec {
   /** Throws a TypeError for a value that would arrive as something else, such as a Map or NaN. */
   encode(value: unknown, depth = 0): unknown {
     if (typeof value === "bigint") return { $type: "bigint", value: String(value) };
-    if (typeof value === "function" || typeof value === "symbol") throw new TypeError(`A ${typeof value} cannot be written as JSON`);
+    if (typeof value === "function" || typeof value === "symbol")
+      throw new TypeError(`A ${typeof value} cannot be written as JSON`);
     if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} cannot be written as JSON`);
     if (typeof value !== "object" || value === null) return value;
     if (depth > 200) throw new TypeError("The value contains itself, or is nested too deeply");
     if (Array.isArray(value)) return value.map((item) => this.encode(item, depth + 1));
     const prototype: object | null = Object.getPrototypeOf(value);
     if (prototype === null || Object.getPrototypeOf(prototype) === null) {
-      const entries = Object.entries(value).flatMap(([key, item]) => (item === undefined ? [] : [[key, this.encode(item, depth + 1)]]));
+      const entries = Object.entries(value).flatMap(([key, item]) =>
+        item === undefined ? [] : [[key, this.encode(item, depth + 1)]],
+      );
       return "$type" in value ? { $type: "object", value: entries } : Object.fromEntries(entries);
     }
     for (const [name, matches, encode] of this.#encoders)
       if (matches(value)) return { $type: name, value: this.encode(encode(value as never), depth + 1) };
     const temporal = encodeTemporal(value);
     if (temporal) return temporal;
-    throw new TypeError(`A ${value.constructor.name} cannot be written as JSON. Convert it, or call app.registerType()`);
+    throw new TypeError(
+      `A ${value.constructor.name} cannot be written as JSON. Convert it, or call app.registerType()`,
+    );
   }
 
   decode(json: unknown): unknown {
     if (typeof json !== "object" || json === null) return json;
     if (Array.isArray(json)) return json.map((item) => this.decode(item));
-    if (!("$type" in json)) return Object.fromEntries(Object.entries(json).map(([key, item]) => [key, this.decode(item)]));
+    if (!("$type" in json))
+      return Object.fromEntries(Object.entries(json).map(([key, item]) => [key, this.decode(item)]));
     if ("temporal" in json) return decodeTemporal(json.temporal);
     const decode = this.#decoders.get(json.$type);
     if (!decode) throw new TypeError(`The type ${JSON.stringify(json.$type)} is unknown. Call app.registerType()`);

@@ -50,7 +50,11 @@ export class Retry extends DrmqError {
   /** In milliseconds. Without it, the usual back-off applies. */
   readonly after?: number;
 
-  constructor({ after, message = "The handler asked for a retry", ...options }: { after?: Duration; message?: string; cause?: unknown } = {}) {
+  constructor({
+    after,
+    message = "The handler asked for a retry",
+    ...options
+  }: { after?: Duration; message?: string; cause?: unknown } = {}) {
     super(message, options);
     if (after !== undefined) this.after = milliseconds("after", after, 0, DELAY_MS_MAX);
   }

@@ -42,9 +42,13 @@ export async function backoff(failures: number, signal?: AbortSignal): Promise<v
 class Login {
   #token: string;
 
-  constructor(token: string | undefined, readonly file: string | undefined) {
+  constructor(
+    token: string | undefined,
+    readonly file: string | undefined,
+  ) {
     this.#token = token ? token.trim() : "";
-    if (token && !/^[!-~]+$/.test(this.#token)) throw new TypeError("The token contains blanks or characters that are not ASCII");
+    if (token && !/^[!-~]+$/.test(this.#token))
+      throw new TypeError("The token contains blanks or characters that are not ASCII");
   }
 
   /** While the file is missing or empty, the last token stays in use. */
@@ -56,7 +60,11 @@ class Login {
       if (!/^[!-~]+$/.test(token)) throw new Error("its first line is not a token");
       this.#token = token;
     } catch (error) {
-      if (!this.#token) throw Object.assign(new GatewayError(withoutSecrets(`Cannot read the token from ${this.file}: ${(error as Error).message}`)), { retriable: false });
+      if (!this.#token)
+        throw Object.assign(
+          new GatewayError(withoutSecrets(`Cannot read the token from ${this.file}: ${(error as Error).message}`)),
+          { retriable: false },
+        );
     }
     return this.#token;
   }
@@ -65,7 +73,10 @@ class Login {
   mayBeRenewed(rejected: string): boolean {
     if (!this.file || this.token() !== rejected) return Boolean(this.file);
     try {
-      return Math.abs(Date.now() - JSON.parse(Buffer.from(rejected.split(".")[1], "base64url").toString()).exp * 1000) < RENEWAL_MS;
+      return (
+        Math.abs(Date.now() - JSON.parse(Buffer.from(rejected.split(".")[1], "base64url").toString()).exp * 1000) <
+        RENEWAL_MS
+      );
     } catch {
       return false;
     }
@@ -103,7 +114,9 @@ function hasVanished({ remoteAddress: host, remotePort: port }: net.Socket): Pro
       probe.destroy();
       resolve(result);
     };
-    probe.on("connect", () => end(false)).on("error", (error: NodeJS.ErrnoException) => end(error.code === "EHOSTUNREACH"));
+    probe
+      .on("connect", () => end(false))
+      .on("error", (error: NodeJS.ErrnoException) => end(error.code === "EHOSTUNREACH"));
   });
 }
 
@@ -125,18 +138,27 @@ class Endpoint {
   #probe?: Promise<boolean>; // shared by the requests that wait
 
   /** Requests beyond `maxSockets` wait for a connection. */
-  constructor(url: string, maxSockets: number, caFile: string | undefined, readonly hasOthers: boolean) {
+  constructor(
+    url: string,
+    maxSockets: number,
+    caFile: string | undefined,
+    readonly hasOthers: boolean,
+  ) {
     this.#url = parseUrl(url);
     this.#name = withoutSecrets(this.#url.origin + this.#url.pathname);
     this.#transport = this.#url.protocol === "https:" ? https : http;
     const options = { keepAlive: true, timeout: IDLE_MS, maxSockets };
-    this.#agent = caFile && this.#transport === https ? trustingAgent(options, resolvePath(caFile)) : new this.#transport.Agent(options);
+    this.#agent =
+      caFile && this.#transport === https
+        ? trustingAgent(options, resolvePath(caFile))
+        : new this.#transport.Agent(options);
   }
 
   #watch(request: http.ClientRequest, socket: net.Socket): void {
     const check = async () => {
       this.#probe ??= hasVanished(socket).finally(() => setTimeout(() => (this.#probe = undefined), 1000).unref());
-      if ((await this.#probe) && request.socket === socket && !request.destroyed) request.destroy(new Error("its machine is unreachable"));
+      if ((await this.#probe) && request.socket === socket && !request.destroyed)
+        request.destroy(new Error("its machine is unreachable"));
     };
     const timer = setInterval(check, PROBE_MS).unref();
     request.once("close", () => clearInterval(timer));
@@ -146,11 +168,21 @@ class Endpoint {
     return new Promise((resolve, reject) => {
       const fail = (error: Error) => {
         if ((request.socket as TLSSocket | null)?.authorizationError)
-          reject(Object.assign(new GatewayError(`Cannot trust ${this.#name}: ${error.message}. Check the URL and DRMQ_CA`), { retriable: false }));
+          reject(
+            Object.assign(new GatewayError(`Cannot trust ${this.#name}: ${error.message}. Check the URL and DRMQ_CA`), {
+              retriable: false,
+            }),
+          );
         else reject(new GatewayError(`No response from ${this.#name}: ${error.message || error}`));
       };
       const headers = { "Content-Type": "application/json", ...extra };
-      const options = { method, path: this.#url.pathname.replace(/\/+$/, "") + path, headers, timeout, agent: this.#agent };
+      const options = {
+        method,
+        path: this.#url.pathname.replace(/\/+$/, "") + path,
+        headers,
+        timeout,
+        agent: this.#agent,
+      };
       const request = this.#transport.request(this.#url, options, (response) => {
         let text = "";
         signal?.removeEventListener("abort", end);
@@ -166,11 +198,16 @@ class Endpoint {
         if (this.hasOthers) this.#watch(request, socket);
         if (!socket.connecting || !this.hasOthers) return;
         const timer = setTimeout(() => request.destroy(new Error("timed out")), CONNECT_MS);
-        socket.once(this.#transport === https ? "secureConnect" : "connect", () => clearTimeout(timer)).once("close", () => clearTimeout(timer));
+        socket
+          .once(this.#transport === https ? "secureConnect" : "connect", () => clearTimeout(timer))
+          .once("close", () => clearTimeout(timer));
       });
       signal?.addEventListener("abort", end);
       request.on("close", () => signal?.removeEventListener("abort", end));
-      request.on("timeout", () => request.destroy(new Error("timed out"))).on("error", fail).end(body);
+      request
+        .on("timeout", () => request.destroy(new Error("timed out")))
+        .on("error", fail)
+        .end(body);
     });
   }
 
@@ -182,9 +219,15 @@ class Endpoint {
     } catch {
       throw new GatewayError(`The response from ${this.#name} has status ${status} and is not JSON`, status);
     }
-    if (status >= 300 && LACKS.test(String(reply.detail))) // a 404 would pass for a missing job
-      throw new GatewayError(`This library needs DRMQ 0.10.0 or later at ${this.#name}. Upgrade the gateway, or check the URL. ${reply.detail}`, 501, reply);
-    if (status >= 300) throw new GatewayError(String(reply.detail ?? `Status ${status} from ${this.#name}`), status, reply);
+    if (status >= 300 && LACKS.test(String(reply.detail)))
+      // a 404 would pass for a missing job
+      throw new GatewayError(
+        `This library needs DRMQ 0.10.0 or later at ${this.#name}. Upgrade the gateway, or check the URL. ${reply.detail}`,
+        501,
+        reply,
+      );
+    if (status >= 300)
+      throw new GatewayError(String(reply.detail ?? `Status ${status} from ${this.#name}`), status, reply);
     return reply as T;
   }
 }
@@ -205,11 +248,15 @@ export class Gateway {
     const current = this.#current;
     const token = this.#login.token();
     try {
-      return await this.#endpoints[current].once<T>(token ? { ...call, headers: { ...call.headers, Authorization: `Bearer ${token}` } } : call);
+      return await this.#endpoints[current].once<T>(
+        token ? { ...call, headers: { ...call.headers, Authorization: `Bearer ${token}` } } : call,
+      );
     } catch (error) {
-      if (error instanceof GatewayError && error.status === 401) Object.assign(error, { retriable: this.#login.mayBeRenewed(token) });
+      if (error instanceof GatewayError && error.status === 401)
+        Object.assign(error, { retriable: this.#login.mayBeRenewed(token) });
       const hasFailed = error instanceof GatewayError && (!error.status || error.status >= 500);
-      if (hasFailed && !call.signal?.aborted && this.#current === current) this.#current = (current + 1) % this.#endpoints.length;
+      if (hasFailed && !call.signal?.aborted && this.#current === current)
+        this.#current = (current + 1) % this.#endpoints.length;
       throw error;
     }
   }

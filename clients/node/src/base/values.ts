@@ -28,14 +28,16 @@ export function temporalClass(value: unknown): string | undefined {
   return /^\[object Temporal\.(\w+)\]$/.exec(Object.prototype.toString.call(value))?.[1];
 }
 
-export const isTemporalDuration = (value: unknown): value is Extract<Duration, object> => temporalClass(value) === "Duration";
+export const isTemporalDuration = (value: unknown): value is Extract<Duration, object> =>
+  temporalClass(value) === "Duration";
 
 /** Returns NaN for a value that is no duration. A day has 24 hours. */
 function lengthOf(name: string, value: Duration): number {
   if (typeof value === "number") return value;
   if (isTemporalDuration(value)) {
     const duration = value as Temporal.Duration;
-    if (duration.years || duration.months) throw new RangeError(`${name}: ${value} has no fixed length. Use days instead of months and years`);
+    if (duration.years || duration.months)
+      throw new RangeError(`${name}: ${value} has no fixed length. Use days instead of months and years`);
     return duration.with({ weeks: 0, days: duration.days + 7 * duration.weeks }).total("milliseconds");
   }
   const [, amount, unit] = /^(\d+(?:\.\d+)?) ?([a-z]+)$/.exec(String(value)) ?? [];
@@ -44,7 +46,8 @@ function lengthOf(name: string, value: Duration): number {
 
 export function milliseconds(name: string, value: Duration, low = 0, high = Number.MAX_SAFE_INTEGER): number {
   const ms = lengthOf(name, value);
-  if (Number.isNaN(ms)) throw new RangeError(`${name}: "${value}" is not a number with one of the units ${[...UNIT_MS.keys()].join(", ")}`);
+  if (Number.isNaN(ms))
+    throw new RangeError(`${name}: "${value}" is not a number with one of the units ${[...UNIT_MS.keys()].join(", ")}`);
   if (ms < low || ms > high) throw new RangeError(`${name} must be between ${low} and ${high} ms, not ${value}`);
   return Math.ceil(ms);
 }
@@ -63,9 +66,14 @@ export type Limits = { queue_rate?: string; queue_concurrency?: number };
 /** The gateway checks the rate's period and the upper bounds. */
 export function limitsOf({ rate, concurrency, ...unknown }: QueueLimits): Limits {
   rejectOptions(unknown);
-  if (rate !== undefined && !/^(0|[1-9]\d*\/.+)$/.test(String(rate))) throw new RangeError(`rate must look like "10/s" or "100/5min", or be 0 for no limit, not ${rate}`);
-  if (concurrency !== undefined && !(Number.isInteger(concurrency) && concurrency >= 0)) throw new RangeError(`concurrency must be a whole number, or 0 for no limit, not ${concurrency}`);
-  return { ...(rate !== undefined && { queue_rate: String(rate) }), ...(concurrency !== undefined && { queue_concurrency: concurrency }) };
+  if (rate !== undefined && !/^(0|[1-9]\d*\/.+)$/.test(String(rate)))
+    throw new RangeError(`rate must look like "10/s" or "100/5min", or be 0 for no limit, not ${rate}`);
+  if (concurrency !== undefined && !(Number.isInteger(concurrency) && concurrency >= 0))
+    throw new RangeError(`concurrency must be a whole number, or 0 for no limit, not ${concurrency}`);
+  return {
+    ...(rate !== undefined && { queue_rate: String(rate) }),
+    ...(concurrency !== undefined && { queue_concurrency: concurrency }),
+  };
 }
 
 /** Also for a Date of another realm, which is where Jest runs tests. */
@@ -78,7 +86,8 @@ export function isTime(value: unknown): value is Time {
 
 export function epochMs(name: string, value: Time): number {
   const ms = isDate(value) ? value.getTime() : value?.epochMilliseconds;
-  if (!Number.isFinite(ms)) throw new TypeError(`${name} must be a valid Date, a Temporal.Instant or a Temporal.ZonedDateTime, not ${value}`);
+  if (!Number.isFinite(ms))
+    throw new TypeError(`${name} must be a valid Date, a Temporal.Instant or a Temporal.ZonedDateTime, not ${value}`);
   return Math.max(ms, 1e12); // the gateway would take a much smaller time for one in seconds
 }
 
@@ -104,14 +113,19 @@ export function warnOnce(subject: string, text: string): void {
 function hasCollection(value: unknown): boolean {
   if (typeof value !== "object" || value === null || "toJSON" in value) return false;
   if (Array.isArray(value)) return value.some(hasCollection);
-  return (Symbol.iterator in value && (types.isMap(value) || types.isSet(value))) || Object.values(value).some(hasCollection);
+  return (
+    (Symbol.iterator in value && (types.isMap(value) || types.isSet(value))) || Object.values(value).some(hasCollection)
+  );
 }
 
 /** Like `encode`, for the data or the result of a job. It warns once if content is lost. */
 export function encodeData(value: unknown): string {
   const text = encode(value);
   if (text.includes("{}") && !warned.has("collection") && hasCollection(value))
-    warnOnce("collection", "A Set or a Map in the data or the result of a job is sent as {}. Convert it to an array or a plain object");
+    warnOnce(
+      "collection",
+      "A Set or a Map in the data or the result of a job is sent as {}. Convert it to an array or a plain object",
+    );
   return text;
 }
 
@@ -119,9 +133,16 @@ export function encodeData(value: unknown): string {
 export function parseData(text: string): unknown {
   const value: unknown = JSON.parse(text);
   if (!/(?:^|[:,[\s-])\d{16}/.test(text) || warned.has("integer")) return value;
-  const numbers = text.replace(/\\./g, "").replace(/"[^"]*"/g, "").match(/[\d.eE+-]{16,}/g) ?? [];
+  const numbers =
+    text
+      .replace(/\\./g, "")
+      .replace(/"[^"]*"/g, "")
+      .match(/[\d.eE+-]{16,}/g) ?? [];
   if (numbers.some((digits) => /^-?\d+$/.test(digits) && String(Number(digits)) !== digits))
-    warnOnce("integer", "An integer in the data or the result of a job is beyond 2^53, and has been rounded. Send such numbers as strings");
+    warnOnce(
+      "integer",
+      "An integer in the data or the result of a job is beyond 2^53, and has been rounded. Send such numbers as strings",
+    );
   return value;
 }
 
@@ -182,7 +203,10 @@ export function takeBatch<T>(list: T[], maxBytes: number, text: (item: T) => str
 
 /** Masks tokens and passwords in a text that may quote a setting. */
 export function withoutSecrets(text: string): string {
-  return text.replace(/(drmq_[\da-f]{16}_|\beyJ[\w-]*\.)[\w.-]+/g, "$1***").replace(/(:\/\/[^\s:/]*:)\S*@/g, "$1***@").replace(/(password *= *)('[^']*'|[^\s&]+)/gi, "$1***");
+  return text
+    .replace(/(drmq_[\da-f]{16}_|\beyJ[\w-]*\.)[\w.-]+/g, "$1***")
+    .replace(/(:\/\/[^\s:/]*:)\S*@/g, "$1***@")
+    .replace(/(password *= *)('[^']*'|[^\s&]+)/gi, "$1***");
 }
 
 /** Errors quote the data of jobs, so a log shows their control characters as escapes. */

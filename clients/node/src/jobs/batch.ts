@@ -54,11 +54,17 @@ export interface SentBatch<Result> {
 }
 
 /** Returns the JSON that starts the batch. The jobs of a large one are uploaded first, and do not run until then. */
-export async function prepareBatch(client: Client, topic: string, messages: NewMessage[], batch: object, queuePath = client.queuePath(topic)): Promise<string> {
+export async function prepareBatch(
+  client: Client,
+  topic: string,
+  messages: NewMessage[],
+  batch: object,
+  queuePath = client.queuePath(topic),
+): Promise<string> {
   const texts = messages.map(encode);
   const parts = [];
   if (client.declaredGroup(topic) !== undefined) await client.createNow(topic, client.timeout); // the gateway would declare no group
-  for (let jobs; (jobs = takeBatch(texts, REQUEST_BYTES, String)).length > 0; ) {
+  for (let jobs; (jobs = takeBatch(texts, REQUEST_BYTES, String)).length > 0;) {
     if (parts.length === 0 && texts.length === 0) return encode({ ...batch, jobs: messages });
     const call = { method: "POST", path: `${queuePath}/batches/parts`, body: `{"jobs":[${jobs.join()}]}` };
     parts.push((await client.request<{ part: string }>(call)).part);
@@ -66,13 +72,20 @@ export async function prepareBatch(client: Client, topic: string, messages: NewM
   return encode({ ...batch, parts: parts.length > 0 ? parts : undefined });
 }
 
-export function sentBatch<Result>(client: Client, topic: string, id: string, decode: (json: unknown) => unknown): SentBatch<Result> {
+export function sentBatch<Result>(
+  client: Client,
+  topic: string,
+  id: string,
+  decode: (json: unknown) => unknown,
+): SentBatch<Result> {
   const path = `${topicPath(topic)}/batches/${id}`;
   const status = () => client.request<BatchSummary>({ method: "GET", path });
   async function* pages() {
-    for (let from: number | null = 0; from !== null; ) {
-      const page: { results: (ResultReply & { job: string })[]; next: number | null } =
-        await client.request({ method: "GET", path: `${path}/results?from=${from}&limit=1000` });
+    for (let from: number | null = 0; from !== null;) {
+      const page: { results: (ResultReply & { job: string })[]; next: number | null } = await client.request({
+        method: "GET",
+        path: `${path}/results?from=${from}&limit=1000`,
+      });
       yield page.results;
       from = page.next;
     }
@@ -86,17 +99,21 @@ export function sentBatch<Result>(client: Client, topic: string, id: string, dec
         for (const { job, state, value, error = state } of page) {
           const json = state === "done" ? decodeResult(value) : undefined;
           const problem = state === "done" ? unstored(json) : decodeText(error);
-          yield problem === undefined ? { job, ok: true, value: decode(json) as Result } : { job, ok: false, error: problem };
+          yield problem === undefined
+            ? { job, ok: true, value: decode(json) as Result }
+            : { job, ok: false, error: problem };
         }
     },
     async cancel() {
       for (const deadline = performance.now() + SENDING_MS; (await status()).state === "sending"; await sleep(100))
-        if (performance.now() > deadline) throw new DrmqError(`Cannot cancel batch ${id} of queue ${topic}: its jobs are still being sent`);
+        if (performance.now() > deadline)
+          throw new DrmqError(`Cannot cancel batch ${id} of queue ${topic}: its jobs are still being sent`);
       let count = 0;
       const running: string[] = []; // these come last, or their workers would take further jobs of the batch
       for await (const page of pages()) {
         const waiting: string[] = [];
-        for (const { job, state, status } of page) if (state === "pending") (status === "running" ? running : waiting).push(job);
+        for (const { job, state, status } of page)
+          if (state === "pending") (status === "running" ? running : waiting).push(job);
         if (waiting.length > 0) count += await cancelJobs(client, topic, waiting);
       }
       while (running.length > 0) count += await cancelJobs(client, topic, takeBatch(running, REQUEST_BYTES, String));
@@ -106,31 +123,61 @@ export function sentBatch<Result>(client: Client, topic: string, id: string, dec
 }
 
 /** Returns the batch's id. The worker lends its rights, so the callbacks must be in queues of its own App. */
-export async function runStarter(client: Client, topic: string, served: Set<string>, key: string, text: string): Promise<string> {
+export async function runStarter(
+  client: Client,
+  topic: string,
+  served: Set<string>,
+  key: string,
+  text: string,
+): Promise<string> {
   const { jobs, group, ...batch } = JSON.parse(text);
   const path = `/consumer-groups/${encodeURIComponent(group)}${topicPath(topic)}`;
   for (const callback of [batch.then, batch.on_failure])
-    if (callback && !served.has(callback.topic)) throw new PermanentFailure(`The batch has a callback in queue ${encode(callback.topic)}, in which this App has no task`);
+    if (callback && !served.has(callback.topic))
+      throw new PermanentFailure(
+        `The batch has a callback in queue ${encode(callback.topic)}, in which this App has no task`,
+      );
   try {
     const body = await prepareBatch(client, topic, jobs, batch, path);
-    return (await client.request<{ batch: string }>({ method: "POST", path: `${path}/batches`, body, headers: { "Idempotency-Key": STARTER_KEY + encodeURIComponent(key) } })).batch;
+    return (
+      await client.request<{ batch: string }>({
+        method: "POST",
+        path: `${path}/batches`,
+        body,
+        headers: { "Idempotency-Key": STARTER_KEY + encodeURIComponent(key) },
+      })
+    ).batch;
   } catch (error) {
-    throw error instanceof GatewayError && [400, 413].includes(error.status) ? new PermanentFailure(`The batch is not valid: ${error.message}`) : error;
+    throw error instanceof GatewayError && [400, 413].includes(error.status)
+      ? new PermanentFailure(`The batch is not valid: ${error.message}`)
+      : error;
   }
 }
 
 /** `summary` applies until a worker has run the job `starter`. */
-export function outboxBatch<Result>(starter: SentJob<string>, summary: BatchSummary, open: (id: string) => SentBatch<Result>): SentBatch<Result> {
+export function outboxBatch<Result>(
+  starter: SentJob<string>,
+  summary: BatchSummary,
+  open: (id: string) => SentBatch<Result>,
+): SentBatch<Result> {
   let batch: SentBatch<Result> | undefined;
   const find = async (options?: WaitOptions) => (batch ??= open(await starter.result(options)));
   return {
     get id() {
       return batch?.id ?? "";
     },
-    status: () => find({ timeout: 0 }).then((found) => found.status(), (error: unknown) => (error instanceof ResultTimeout ? summary : Promise.reject(error))),
+    status: () =>
+      find({ timeout: 0 }).then(
+        (found) => found.status(),
+        (error: unknown) => (error instanceof ResultTimeout ? summary : Promise.reject(error)),
+      ),
     async wait(options = {}) {
-      const deadline = options.timeout === undefined ? undefined : performance.now() + milliseconds("timeout", options.timeout);
-      return (await find(options)).wait({ ...options, timeout: deadline === undefined ? undefined : `${Math.max(0, Math.ceil(deadline - performance.now()))}ms` });
+      const deadline =
+        options.timeout === undefined ? undefined : performance.now() + milliseconds("timeout", options.timeout);
+      return (await find(options)).wait({
+        ...options,
+        timeout: deadline === undefined ? undefined : `${Math.max(0, Math.ceil(deadline - performance.now()))}ms`,
+      });
     },
     async *results() {
       yield* (await find({ timeout: `${SENDING_MS}ms` })).results();

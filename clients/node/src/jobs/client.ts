@@ -5,7 +5,24 @@ import { resolve } from "node:path";
 import type { Codec } from "../base/codec.js";
 import { GatewayError, ignoring } from "../base/errors.js";
 import { type Address, type Call, Gateway } from "../base/gateway.js";
-import { DELAY_MS_MAX, type Duration, GROUP_HEADER, KEEP_HEADER, KEEP_MS_MAX, type Time, asId, asText, encode, encodeData, epochMs, isTime, milliseconds, rejectOptions, takeBatch, warnOnce } from "../base/values.js";
+import {
+  DELAY_MS_MAX,
+  type Duration,
+  GROUP_HEADER,
+  KEEP_HEADER,
+  KEEP_MS_MAX,
+  type Time,
+  asId,
+  asText,
+  encode,
+  encodeData,
+  epochMs,
+  isTime,
+  milliseconds,
+  rejectOptions,
+  takeBatch,
+  warnOnce,
+} from "../base/values.js";
 import type { Performer, RunningJob } from "./job.js";
 import type { Sent } from "./results.js";
 import { type Headers, traceHeaders } from "./trace.js";
@@ -19,11 +36,20 @@ export const testUrls = new Set<string | undefined>();
 export const testServer = { emptied: 0 };
 
 /** The capture of a unit test, which takes the place of every gateway. */
-export const capturing: { connection?: ReturnType<typeof connect>; codecs: Map<string, Codec>; run?: Runner; recordRows?: (queue: string, rows: NewMessage[], ids: string[]) => void } =
-  { codecs: new Map() };
+export const capturing: {
+  connection?: ReturnType<typeof connect>;
+  codecs: Map<string, Codec>;
+  run?: Runner;
+  recordRows?: (queue: string, rows: NewMessage[], ids: string[]) => void;
+} = { codecs: new Map() };
 /** What runs each task that was sent during a capture. */
 export const capturedApps = new Map<string | undefined, Performer | undefined>();
-type Runner = (client: Client, queue: string, data: unknown, call: (job: RunningJob) => Promise<unknown>) => Promise<unknown>;
+type Runner = (
+  client: Client,
+  queue: string,
+  data: unknown,
+  call: (job: RunningJob) => Promise<unknown>,
+) => Promise<unknown>;
 
 /** How a Queue or an App connects to DRMQ. */
 export interface QueueOptions {
@@ -88,26 +114,47 @@ export interface ScheduleOptions extends Pick<SendOptions, "key" | "priority" | 
 }
 
 /** A job as the gateway takes it. */
-export type NewMessage = { value: string; dedup_id?: string; replace?: true; key?: string; priority?: number; headers?: object } &
-  Partial<Record<"delay_ms" | "deliver_at_ms" | "ttl_ms" | "expires_at_ms" | "max_wait_ms", number>>;
+export type NewMessage = {
+  value: string;
+  dedup_id?: string;
+  replace?: true;
+  key?: string;
+  priority?: number;
+  headers?: object;
+} & Partial<Record<"delay_ms" | "deliver_at_ms" | "ttl_ms" | "expires_at_ms" | "max_wait_ms", number>>;
 
 /** The message of an onDead callback, with null as its first argument. */
 export type Template = NewMessage & { topic: string };
 
-const connect = (address: Address) => ({ address, gateway: new Gateway(address, SOCKETS_MAX), created: new Map<string, Promise<void>>() });
+const connect = (address: Address) => ({
+  address,
+  gateway: new Gateway(address, SOCKETS_MAX),
+  created: new Map<string, Promise<void>>(),
+});
 export const topicPath = (topic: string) => `/topics/${encodeURIComponent(topic)}`;
 
 /** Returns an error that describes the whole call. The gateway counts only the `posted` jobs of the failed request. */
-function withCount(error: GatewayError, earlier: object[], posted: number, total: number, hasIds: boolean): GatewayError {
+function withCount(
+  error: GatewayError,
+  earlier: object[],
+  posted: number,
+  total: number,
+  hasIds: boolean,
+): GatewayError {
   const known: unknown[] = earlier.concat(Array.isArray(error.problem.results) ? error.problem.results : []);
   const results = Array.from({ length: total }, (_, i) => known[i] ?? null);
   const count = results.filter(Boolean).length;
   const invalid = /Invalid message (\d+), on line \d+(: .*) Nothing was sent\.$/s.exec(error.message);
-  if (invalid && earlier.length === 0) return new GatewayError(error.message, error.status, { ...error.problem, count, results });
-  const cause = invalid ? `${error.message.slice(0, invalid.index)}Invalid message ${earlier.length + Number(invalid[1])}${invalid[2]}` : error.message;
+  if (invalid && earlier.length === 0)
+    return new GatewayError(error.message, error.status, { ...error.problem, count, results });
+  const cause = invalid
+    ? `${error.message.slice(0, invalid.index)}Invalid message ${earlier.length + Number(invalid[1])}${invalid[2]}`
+    : error.message;
   const doubtful = !invalid && (hasIds || error.retriable) ? earlier.length + posted - count : 0; // the gateway does not list the stored jobs if they have ids
   const detail = `${cause.replace(/\.$/, "")}. ${count} of the ${total} jobs were stored${doubtful > 0 ? `, and up to ${doubtful} more may be` : ""}`;
-  return Object.assign(new GatewayError(detail, error.status, { ...error.problem, detail, count, results }), { retriable: error.retriable });
+  return Object.assign(new GatewayError(detail, error.status, { ...error.problem, detail, count, results }), {
+    retriable: error.retriable,
+  });
 }
 
 export class Client {
@@ -131,7 +178,12 @@ export class Client {
     this.group = group ?? "workers";
     this.#resultGroup = group;
     this.timeout = milliseconds("timeout", timeout);
-    this.#own = connect({ url: String(url ?? "") || "http://127.0.0.1:8080", token: text, tokenFile: file && resolve(file), ca });
+    this.#own = connect({
+      url: String(url ?? "") || "http://127.0.0.1:8080",
+      token: text,
+      tokenFile: file && resolve(file),
+      ca,
+    });
     // While a test lasts, a Queue keeps a local gateway that the test has chosen for it, such as a proxy.
     if (!isApp && LOOPBACK.test(this.#own.address.url)) this.#madeInTest = env.DRMQ_TEST_URL;
   }
@@ -154,25 +206,63 @@ export class Client {
 
   message(job: NewJob<unknown>, trace = traceHeaders(), isSent = false): NewMessage {
     if (typeof job !== "object" || !("data" in job)) throw new TypeError('Each job must be an object with "data"');
-    const { data, id, untilFinished, replace, maxWait, key, delay, startAt, expires, priority, keepResult, headers: own = {}, ...unknown } = job;
+    const {
+      data,
+      id,
+      untilFinished,
+      replace,
+      maxWait,
+      key,
+      delay,
+      startAt,
+      expires,
+      priority,
+      keepResult,
+      headers: own = {},
+      ...unknown
+    } = job;
     rejectOptions(unknown);
-    if (untilFinished && (id === undefined || !isSent)) throw new TypeError("untilFinished needs an id, and cannot be used in chains and batches");
-    if (replace && (asText(id) === undefined || untilFinished)) throw new TypeError("replace needs an id, and cannot be used with untilFinished or in batches");
+    if (untilFinished && (id === undefined || !isSent))
+      throw new TypeError("untilFinished needs an id, and cannot be used in chains and batches");
+    if (replace && (asText(id) === undefined || untilFinished))
+      throw new TypeError("replace needs an id, and cannot be used with untilFinished or in batches");
     if (maxWait !== undefined && !replace) throw new TypeError("maxWait needs replace");
-    const replacing = replace ? { replace: true as const, max_wait_ms: maxWait === undefined ? undefined : milliseconds("maxWait", maxWait, 1, DELAY_MS_MAX) } : {};
+    const replacing = replace
+      ? {
+          replace: true as const,
+          max_wait_ms: maxWait === undefined ? undefined : milliseconds("maxWait", maxWait, 1, DELAY_MS_MAX),
+        }
+      : {};
     for (const [name, value] of Object.entries(own)) {
       if (/^drmq-/i.test(name)) throw new TypeError(`The header "${name}" is reserved, because it starts with "drmq-"`);
       if (typeof value !== "string") throw new TypeError(`The header "${name}" must be a string`);
     }
     const keep = keepResult === undefined ? undefined : String(milliseconds("keepResult", keepResult, 1, KEEP_MS_MAX));
     const headers = { ...trace, ...own, ...(keep && { [KEEP_HEADER]: keep, [GROUP_HEADER]: this.#resultGroup }) };
-    if (Number.isNaN(delay)) warnOnce("delay", "A job has the delay NaN, so it is due at once. Was the delay computed from an invalid Date?");
+    if (Number.isNaN(delay))
+      warnOnce("delay", "A job has the delay NaN, so it is due at once. Was the delay computed from an invalid Date?");
     const delay_ms = (delay && milliseconds("delay", delay)) || undefined;
     if (startAt !== undefined && delay !== undefined) throw new TypeError("Pass either delay or startAt");
     const deliver_at_ms = startAt === undefined ? undefined : epochMs("startAt", startAt);
-    const expiry = expires === undefined ? {} : isTime(expires) ? { expires_at_ms: epochMs("expires", expires) } : { ttl_ms: milliseconds("expires", expires, 1) };
-    if ((expiry.expires_at_ms ?? Infinity) <= (deliver_at_ms ?? 0)) throw new RangeError("expires must be later than startAt");
-    return { value: encodeData(data), dedup_id: asId(id), ...replacing, key: asText(key), priority, delay_ms, deliver_at_ms, ...expiry, headers: Object.keys(headers).length > 0 ? headers : undefined };
+    const expiry =
+      expires === undefined
+        ? {}
+        : isTime(expires)
+          ? { expires_at_ms: epochMs("expires", expires) }
+          : { ttl_ms: milliseconds("expires", expires, 1) };
+    if ((expiry.expires_at_ms ?? Infinity) <= (deliver_at_ms ?? 0))
+      throw new RangeError("expires must be later than startAt");
+    return {
+      value: encodeData(data),
+      dedup_id: asId(id),
+      ...replacing,
+      key: asText(key),
+      priority,
+      delay_ms,
+      deliver_at_ms,
+      ...expiry,
+      headers: Object.keys(headers).length > 0 ? headers : undefined,
+    };
   }
 
   async send(topic: string, jobs: readonly NewJob<unknown>[]): Promise<Sent[]> {
@@ -187,12 +277,18 @@ export class Client {
     const sent: Sent[] = [];
     const stored: object[] = [];
     const fail = (posted: number) => (error: unknown) =>
-      Promise.reject(error instanceof GatewayError && jobs.length > 1 ? withCount(error, stored, posted, jobs.length, hasIds) : error);
-    for (const run: string[] = []; messages.length > 0 || run.length > 0; ) {
+      Promise.reject(
+        error instanceof GatewayError && jobs.length > 1
+          ? withCount(error, stored, posted, jobs.length, hasIds)
+          : error,
+      );
+    for (const run: string[] = []; messages.length > 0 || run.length > 0;) {
       // The jobs of a request must agree in these options.
       const { untilFinished, replace }: SendOptions = jobs[sent.length];
       if (run.length === 0) {
-        const end = jobs.findIndex((job, i) => i > sent.length && (!job.untilFinished !== !untilFinished || !job.replace !== !replace));
+        const end = jobs.findIndex(
+          (job, i) => i > sent.length && (!job.untilFinished !== !untilFinished || !job.replace !== !replace),
+        );
         for (const message of messages.splice(0, end < 0 ? Infinity : end - sent.length)) run.push(message);
       }
       await this.#create(topic).catch(fail(0));
@@ -200,18 +296,35 @@ export class Client {
       const batch = takeBatch(run, REQUEST_BYTES, String);
       const body = `[${batch.join()}]`;
       const post = (headers?: Record<string, string>) =>
-        this.request<{ results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] }>({ method: "POST", path, body, headers });
+        this.request<{
+          results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[];
+        }>({ method: "POST", path, body, headers });
       const key = hasIds && !untilFinished && !replace ? undefined : { "Idempotency-Key": randomUUID() };
-      const { results } = await this.produce(topic, (more) => post({ ...key, ...more }), this.timeout).catch(fail(batch.length));
+      const { results } = await this.produce(topic, (more) => post({ ...key, ...more }), this.timeout).catch(
+        fail(batch.length),
+      );
       stored.push(...results);
-      for (const [i, result] of results.entries()) if (result.replaced_other_task) process.emitWarning(replacedTaskWarning(topic, asText(jobs[sent.length + i].id)));
-      for (const { partition, offset, duplicate = false } of results) sent.push({ id: `${partition}:${offset}`, duplicate, replaces: replace ? asText(jobs[sent.length].id) : undefined });
+      for (const [i, result] of results.entries())
+        if (result.replaced_other_task)
+          process.emitWarning(replacedTaskWarning(topic, asText(jobs[sent.length + i].id)));
+      for (const { partition, offset, duplicate = false } of results)
+        sent.push({
+          id: `${partition}:${offset}`,
+          duplicate,
+          replaces: replace ? asText(jobs[sent.length].id) : undefined,
+        });
     }
     return sent;
   }
 
-  async schedule(topic: string, name: string, data: unknown, { cron, zone, every, noOverlap, ...options }: ScheduleOptions): Promise<void> {
-    if (isTime(options.expires)) throw new TypeError("In a schedule, expires must be a duration, which counts from each occurrence");
+  async schedule(
+    topic: string,
+    name: string,
+    data: unknown,
+    { cron, zone, every, noOverlap, ...options }: ScheduleOptions,
+  ): Promise<void> {
+    if (isTime(options.expires))
+      throw new TypeError("In a schedule, expires must be a duration, which counts from each occurrence");
     const times = { cron, zone, every: every === undefined ? undefined : `${milliseconds("every", every)}ms` };
     const body = encode({ ...this.message({ ...options, data }, {}), ...times, no_overlap: noOverlap, topic });
     await this.createNow(topic, this.timeout);
@@ -240,28 +353,42 @@ export class Client {
   /** Creates a missing topic so that it deletes finished jobs. A send would create one that keeps them. */
   async createNow(topic: string, ms = 0): Promise<void> {
     const path = topicPath(topic);
-    const status = await this.connection.gateway.retry({ method: "GET", path }, ms).then(() => 200, (error: GatewayError) => ignoring(403, 404)(error) ?? error.status);
+    const status = await this.connection.gateway.retry({ method: "GET", path }, ms).then(
+      () => 200,
+      (error: GatewayError) => ignoring(403, 404)(error) ?? error.status,
+    );
     if (status === 200) return;
     const headers = this.served.has(topic) ? undefined : { "Drmq-Only-Sends": "1" };
-    const post = (group?: string) => this.connection.gateway.retry({ method: "POST", path, headers, body: encode({ num_partitions: 1, cleanup: "acked", group }) }, ms);
+    const post = (group?: string) =>
+      this.connection.gateway.retry(
+        { method: "POST", path, headers, body: encode({ num_partitions: 1, cleanup: "acked", group }) },
+        ms,
+      );
     const group = this.declaredGroup(topic);
     // The user may have no right on the group.
-    const creation = group === undefined ? post() : post(group).catch((error: unknown) => ignoring(401, 403)(error) ?? post());
+    const creation =
+      group === undefined ? post() : post(group).catch((error: unknown) => ignoring(401, 403)(error) ?? post());
     await creation.catch((error: GatewayError) => {
       ignoring(401, 403, 409)(error);
       if (status !== 404 || error.status !== 403) return;
       const fix = `drmqctl topics create ${topic} --partitions 1 --cleanup acked`;
-      throw new GatewayError(`Queue ${topic} does not exist, and this user may not create it. Run: ${fix}`, 403, error.problem);
+      throw new GatewayError(
+        `Queue ${topic} does not exist, and this user may not create it. Run: ${fix}`,
+        403,
+        error.problem,
+      );
     });
   }
 
   #create(topic: string): Promise<void> {
     const { created } = this.connection;
     const key = `${testServer.emptied} ${topic}`;
-    const done = created.get(key) ?? this.createNow(topic, this.timeout).catch((error: unknown) => {
-      created.delete(key);
-      throw error;
-    });
+    const done =
+      created.get(key) ??
+      this.createNow(topic, this.timeout).catch((error: unknown) => {
+        created.delete(key);
+        throw error;
+      });
     created.set(key, done);
     return done;
   }

@@ -20,13 +20,15 @@ const kindOf = (handler: AnyHandler) => Object.prototype.toString.call(handler);
 /** Returns the index of the first of the characters `ends` that is outside of any brackets opened after `start`. */
 function endOf(source: string, start: number, ends: string): number {
   let i = start;
-  for (let depth = 0; i < source.length && (depth > 0 || !ends.includes(source[i])); i++) depth += Number("([{".includes(source[i])) - Number(")]}".includes(source[i]));
+  for (let depth = 0; i < source.length && (depth > 0 || !ends.includes(source[i])); i++)
+    depth += Number("([{".includes(source[i])) - Number(")]}".includes(source[i]));
   return i;
 }
 
 /** Removes the expressions that an async function waits for. */
 function withoutAwaited(body: string): string {
-  for (let at; (at = body.search(/\b(await|return)\b/)) >= 0; ) body = body.slice(0, at) + body.slice(endOf(body, at, ";)]}"));
+  for (let at; (at = body.search(/\b(await|return)\b/)) >= 0;)
+    body = body.slice(0, at) + body.slice(endOf(body, at, ";)]}"));
   return body;
 }
 
@@ -40,7 +42,9 @@ function callbackFlaw(handler: AnyHandler): Flaw | undefined {
   const [name, isAsync] = [`(?<![\\w$.])${last.replaceAll("$", "\\$")}`, kindOf(handler) === "[object AsyncFunction]"];
   const whole = source.slice(close + 1).replace(/^\s*(=>)?\s*/, "");
   const has = (pattern: string, text = whole) => new RegExp(pattern).test(text);
-  const isOptional = has(`${name}\\s*([?=]|!=|&&|\\|\\||\\)\\s*(=>|\\{))|(typeof\\s+|!|\\bif\\s*\\(\\s*)${name}(?![\\w$])`);
+  const isOptional = has(
+    `${name}\\s*([?=]|!=|&&|\\|\\||\\)\\s*(=>|\\{))|(typeof\\s+|!|\\bif\\s*\\(\\s*)${name}(?![\\w$])`,
+  );
   const isBlock = whole.startsWith("{");
   const body = isAsync ? withoutAwaited(isBlock ? whole : "") : whole;
   const isCalledLater = has(`(=>|\\bfunction\\b)[^]*${name}\\s*\\(`, body);
@@ -49,12 +53,24 @@ function callbackFlaw(handler: AnyHandler): Flaw | undefined {
   if (isOptional || !(isCalledLater || isPassedOn)) return undefined;
   const expects = `the callback "${last}", but gets none. Return a promise that settles when the work is done, for example with util.promisify`;
   const hasOtherUse = has(`(?<!\\.(then|catch|finally)\\(\\s*)${name}(?![\\w$]|\\s*\\()`);
-  if (!hasUsualName || hasOtherUse) return { text: `The handler seems to expect ${expects}`, count: handler.length - 1, isCertain: false, onlyWarns: true };
-  return { text: `The handler expects ${expects}`, count: handler.length - 1, isCertain: isAsync || (isBlock && !has(`\\breturn\\b(?!\\s*(${name}\\s*\\(|[;}]))`)) };
+  if (!hasUsualName || hasOtherUse)
+    return {
+      text: `The handler seems to expect ${expects}`,
+      count: handler.length - 1,
+      isCertain: false,
+      onlyWarns: true,
+    };
+  return {
+    text: `The handler expects ${expects}`,
+    count: handler.length - 1,
+    isCertain: isAsync || (isBlock && !has(`\\breturn\\b(?!\\s*(${name}\\s*\\(|[;}]))`)),
+  };
 }
 
 function flawOf(handler: AnyHandler): Flaw | undefined {
-  return kindOf(handler).endsWith("GeneratorFunction]") ? { text: GENERATOR, count: Infinity, isCertain: true } : callbackFlaw(handler);
+  return kindOf(handler).endsWith("GeneratorFunction]")
+    ? { text: GENERATOR, count: Infinity, isCertain: true }
+    : callbackFlaw(handler);
 }
 
 /** Throws if the handler cannot work with this number of arguments. */

@@ -2,7 +2,18 @@
 // A job as its handler sees it, and the outcome of running it.
 import { inspect, types } from "node:util";
 import { DrmqError, PermanentFailure, Retry, Snooze, SoftTimeout } from "../base/errors.js";
-import { BATCH_HEADER, KEEP_HEADER, KEEP_MS_MAX, PARENT_HEADER, SCHEDULE_HEADER, UNSTORED, encode, encodeData, parseData, warnOnce } from "../base/values.js";
+import {
+  BATCH_HEADER,
+  KEEP_HEADER,
+  KEEP_MS_MAX,
+  PARENT_HEADER,
+  SCHEDULE_HEADER,
+  UNSTORED,
+  encode,
+  encodeData,
+  parseData,
+  warnOnce,
+} from "../base/values.js";
 import type { Client, NewMessage, SendOptions, Template } from "./client.js";
 import { type Policy, delayOf } from "./policy.js";
 import { isFromStop, signalsAreKnown } from "./programs.js";
@@ -97,14 +108,24 @@ export interface Message {
 
 /** The strings are JSON. Jobs with the same route and fields share a request. */
 export type Outcome = {
-  route: "ack" | "nack" | "release"; fields?: string; result?: string; followUps?: string; log?: string; isDeclined?: boolean; isSnoozed?: boolean;
+  route: "ack" | "nack" | "release";
+  fields?: string;
+  result?: string;
+  followUps?: string;
+  log?: string;
+  isDeclined?: boolean;
+  isSnoozed?: boolean;
   /** A stop signal has reached the job's programs or its process. */
   isExcusable?: boolean;
 };
 export const RELEASE: Outcome = { route: "release" };
 
 /** The code that runs jobs. `perform` never throws, and sets the job's policy before it calls the handler. */
-export type Performer = { client: Client; perform(job: RunningJob): Promise<Outcome>; onDead?(task: string): Template | null };
+export type Performer = {
+  client: Client;
+  perform(job: RunningJob): Promise<Outcome>;
+  onDead?(task: string): Template | null;
+};
 
 /** This worker cannot run the job, but a newer one may. */
 export class UnknownTask extends DrmqError {}
@@ -112,7 +133,12 @@ export class UnknownTask extends DrmqError {}
 function decline({ delivery }: Message, { message }: UnknownTask): Outcome {
   const delay_ms = Math.min(1000 * 2 ** delivery, DECLINE_MS_MAX);
   const fields = `,${encode({ reason: Buffer.from(message).toString("utf8", 0, 1020), delay_ms }).slice(1, -1)}`;
-  return { route: "nack", fields, isDeclined: true, log: `is left to another worker, and is due again in ${delay_ms / 1000} s: ${message}` };
+  return {
+    route: "nack",
+    fields,
+    isDeclined: true,
+    log: `is left to another worker, and is due again in ${delay_ms / 1000} s: ${message}`,
+  };
 }
 
 export function failure(policy: Policy, message: Message, text: string, error?: unknown): Outcome {
@@ -121,9 +147,19 @@ export function failure(policy: Policy, message: Message, text: string, error?: 
   const delay_ms = reject ? undefined : delayOf(policy, attempt, error);
   const isPlain = !types.isNativeError(error) || text === error.message;
   const reason = Buffer.from((isPlain ? text : describe(error, 1020)).replaceAll("\0", " ")).toString("utf8", 0, 1020);
-  const next = reject ? ", and is a dead letter" : delay_ms === undefined ? "" : `, and is due again in ${delay_ms / 1000} s`;
-  const isExcusable = error !== undefined && !(error instanceof Retry || error instanceof PermanentFailure) && isFromStop(error);
-  return { route: "nack", fields: `,${encode({ reason, reject, delay_ms }).slice(1, -1)}`, log: `failed in attempt ${attempt}${next}: ${text}`, isExcusable };
+  const next = reject
+    ? ", and is a dead letter"
+    : delay_ms === undefined
+      ? ""
+      : `, and is due again in ${delay_ms / 1000} s`;
+  const isExcusable =
+    error !== undefined && !(error instanceof Retry || error instanceof PermanentFailure) && isFromStop(error);
+  return {
+    route: "nack",
+    fields: `,${encode({ reason, reject, delay_ms }).slice(1, -1)}`,
+    log: `failed in attempt ${attempt}${next}: ${text}`,
+    isExcusable,
+  };
 }
 
 export class RunningJob implements Job<unknown> {
@@ -146,7 +182,12 @@ export class RunningJob implements Job<unknown> {
   #progress?: { text: string; sentAt: number; timer?: NodeJS.Timeout };
   #hasEnded = false;
 
-  constructor(readonly message: Message, readonly queue: string, client: Client, report: (progress: string) => void) {
+  constructor(
+    readonly message: Message,
+    readonly queue: string,
+    client: Client,
+    report: (progress: string) => void,
+  ) {
     this.id = `${message.partition}:${message.offset}`;
     this.key = message.key ?? null;
     this.attempt = message.attempt ?? message.delivery;
@@ -171,10 +212,12 @@ export class RunningJob implements Job<unknown> {
 
   /** Of a repeated header the last value counts, and one that is not text is left out. */
   get headers(): Headers {
-    return (this.#headers ??= Object.fromEntries(Object.entries(this.message.headers).flatMap(([name, value]) => {
-      const last: unknown = Array.isArray(value) ? value.at(-1) : value;
-      return typeof last === "string" && name !== PARENT_HEADER ? [[name, last]] : []; // a handler may pass its headers on
-    })));
+    return (this.#headers ??= Object.fromEntries(
+      Object.entries(this.message.headers).flatMap(([name, value]) => {
+        const last: unknown = Array.isArray(value) ? value.at(-1) : value;
+        return typeof last === "string" && name !== PARENT_HEADER ? [[name, last]] : []; // a handler may pass its headers on
+      }),
+    ));
   }
 
   abort(reason: string): void {
@@ -183,7 +226,8 @@ export class RunningJob implements Job<unknown> {
 
   /** Calls the handler, and aborts the signal at the soft time limit. The handler's outcome still counts. */
   async limit(handler: () => unknown): Promise<unknown> {
-    const abort = () => (this.#controller ??= new AbortController()).abort(new SoftTimeout("The job exceeded its soft time limit"));
+    const abort = () =>
+      (this.#controller ??= new AbortController()).abort(new SoftTimeout("The job exceeded its soft time limit"));
     const timer = setTimeout(abort, this.policy.softTimeout);
     try {
       return await handler();
@@ -203,7 +247,8 @@ export class RunningJob implements Job<unknown> {
   readonly progress = (progress: Progress): void => {
     const text = encode(progress);
     const size = Buffer.byteLength(text);
-    if (size > PROGRESS_BYTES_MAX) throw new RangeError(`The progress has ${size} bytes, and the limit is ${PROGRESS_BYTES_MAX}`);
+    if (size > PROGRESS_BYTES_MAX)
+      throw new RangeError(`The progress has ${size} bytes, and the limit is ${PROGRESS_BYTES_MAX}`);
     const state = Object.assign((this.#progress ??= { text, sentAt: -Infinity }), { text });
     const send = () => {
       clearTimeout(state.timer);
@@ -219,14 +264,17 @@ export class RunningJob implements Job<unknown> {
   };
 
   addFollowUp(client: Client, topic: string, message: NewMessage): void {
-    const parent = "due_at" in this.message && { headers: { ...message.headers, [PARENT_HEADER]: `${this.queue}/${this.id}` } };
+    const parent = "due_at" in this.message && {
+      headers: { ...message.headers, [PARENT_HEADER]: `${this.queue}/${this.id}` },
+    };
     this.followUps(client).jobs.push(encode({ ...message, ...parent, topic }));
   }
 
   /** `batches` are still being uploaded. */
   followUps(client: Client): { jobs: string[]; batches: Promise<string>[] } {
     if (this.#hasEnded) throw new DrmqError(`Job ${this.id} has ended, so it cannot chain jobs. Is an await missing?`);
-    if (client.connection.address.url !== this.#client.connection.address.url) throw new DrmqError("A chained job must use its parent's URL");
+    if (client.connection.address.url !== this.#client.connection.address.url)
+      throw new DrmqError("A chained job must use its parent's URL");
     return (this.#followUps ??= { jobs: [], batches: [] });
   }
 
@@ -243,16 +291,27 @@ export class RunningJob implements Job<unknown> {
   async run(handler: () => unknown, convert = (value: unknown) => value): Promise<Outcome> {
     try {
       const returned = await handler();
-      if (typeof returned === "object" && types.isGeneratorObject(returned)) warnOnce("generator", "A handler has returned a generator, which nothing runs. Its job counts as done");
+      if (typeof returned === "object" && types.isGeneratorObject(returned))
+        warnOnce("generator", "A handler has returned a generator, which nothing runs. Its job counts as done");
       const result = this.#keep(returned, convert);
       this.#hasEnded = true;
       if (!this.#followUps) return { route: "ack", result };
       const { jobs, batches } = this.#followUps;
-      return { route: "ack", result, followUps: `{"jobs":[${jobs.join()}],"batches":[${(await Promise.all(batches)).join()}]}` };
+      return {
+        route: "ack",
+        result,
+        followUps: `{"jobs":[${jobs.join()}],"batches":[${(await Promise.all(batches)).join()}]}`,
+      };
     } catch (error) {
       this.#hasEnded = true;
       if (error instanceof UnknownTask) return decline(this.message, error);
-      if (error instanceof Snooze) return { route: "nack", fields: `,"snooze":true,"delay_ms":${error.after}`, isSnoozed: true, log: `is snoozed for ${error.after / 1000} s` };
+      if (error instanceof Snooze)
+        return {
+          route: "nack",
+          fields: `,"snooze":true,"delay_ms":${error.after}`,
+          isSnoozed: true,
+          log: `is snoozed for ${error.after / 1000} s`,
+        };
       const isPlanned = error instanceof Retry && error.cause === undefined;
       await signalsAreKnown();
       return failure(this.policy, this.message, isPlanned ? error.message : inspect(error), error);
@@ -273,7 +332,8 @@ export class RunningJob implements Job<unknown> {
     if (problem) {
       // A batch stores a result for each job. The field "keep" says that the sender has also asked for it.
       // No sender waits for the result of a scheduled run.
-      if (BATCH_HEADER in this.headers ? Object(this.data).keep === true : !(SCHEDULE_HEADER in this.headers)) throw new PermanentFailure(problem);
+      if (BATCH_HEADER in this.headers ? Object(this.data).keep === true : !(SCHEDULE_HEADER in this.headers))
+        throw new PermanentFailure(problem);
       value = encode({ $type: UNSTORED, value: problem.slice(0, 1000) });
     }
     return encode({ value, keep_ms: Math.min(Number(keep), KEEP_MS_MAX) });

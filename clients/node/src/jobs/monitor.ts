@@ -27,22 +27,30 @@ export interface FailedJob<Data = unknown> {
   failedAt?: Date;
 }
 
-type Letter = Record<"id" | "task" | "value" | "error" | "stderr" | "reason", string | null> & Record<"attempts" | "dead_at", number | null> &
-  { origin: { partition: number; offset: number } };
-type Row = Record<"group" | "topic" | "kind", string> & Record<"due" | "delayed" | "leased" | "retrying", number> & { warning?: string };
+type Letter = Record<"id" | "task" | "value" | "error" | "stderr" | "reason", string | null> &
+  Record<"attempts" | "dead_at", number | null> & { origin: { partition: number; offset: number } };
+type Row = Record<"group" | "topic" | "kind", string> &
+  Record<"due" | "delayed" | "leased" | "retrying", number> & { warning?: string };
 
 /** The result is empty if the queue or its group does not exist yet. */
 async function get<T>(client: Client, path: string): Promise<Partial<T>> {
-  if (capturing.connection) throw new DrmqError("A capture has no counts or dead letters. Use its fields jobs and errors, or startNode()");
+  if (capturing.connection)
+    throw new DrmqError("A capture has no counts or dead letters. Use its fields jobs and errors, or startNode()");
   return (await client.request<T>({ method: "GET", path }).catch(ignoring(404))) ?? {};
 }
 
 const letters = (client: Client, queue: string, query: string) =>
-  get<{ dead_letters: Letter[]; total: number; next_cursor: string | null }>(client, `${client.queuePath(queue)}/dead-letters?${query}`);
+  get<{ dead_letters: Letter[]; total: number; next_cursor: string | null }>(
+    client,
+    `${client.queuePath(queue)}/dead-letters?${query}`,
+  );
 
 export async function counts(client: Client, queue: string): Promise<QueueCounts> {
   const { total: dead = 0 } = await letters(client, queue, "limit=1"); // this fails if the user may not see the group
-  const { groups, unavailable_shards } = await client.request<{ groups: Row[]; unavailable_shards: number[] }>({ method: "GET", path: "/consumer-groups" });
+  const { groups, unavailable_shards } = await client.request<{ groups: Row[]; unavailable_shards: number[] }>({
+    method: "GET",
+    path: "/consumer-groups",
+  });
   const row = groups.find(({ group, topic, kind }) => group === client.group && topic === queue && kind === "queue");
   if (!row && unavailable_shards.length === 0) {
     const { live_messages: ready = 0 } = await get<{ live_messages: number }>(client, `${topicPath(queue)}/usage`);
@@ -54,10 +62,24 @@ export async function counts(client: Client, queue: string): Promise<QueueCounts
   return { ready: row.due, delayed: row.delayed - row.retrying, running: row.leased, retrying: row.retrying, dead };
 }
 
-function failedJob<Data>({ origin, id, task, value, error, stderr, reason, attempts, dead_at }: Letter): FailedJob<Data> {
+function failedJob<Data>({
+  origin,
+  id,
+  task,
+  value,
+  error,
+  stderr,
+  reason,
+  attempts,
+  dead_at,
+}: Letter): FailedJob<Data> {
   const job = {
-    id: `${origin.partition}:${origin.offset}`, ownId: id ?? undefined, task: task ?? undefined, error: error || stderr || reason || undefined,
-    attempts: attempts ?? undefined, failedAt: dead_at ? new Date(dead_at) : undefined,
+    id: `${origin.partition}:${origin.offset}`,
+    ownId: id ?? undefined,
+    task: task ?? undefined,
+    error: error || stderr || reason || undefined,
+    attempts: attempts ?? undefined,
+    failedAt: dead_at ? new Date(dead_at) : undefined,
   };
   try {
     return { ...job, data: parseData(value ?? "") as Data };
@@ -66,12 +88,20 @@ function failedJob<Data>({ origin, id, task, value, error, stderr, reason, attem
   }
 }
 
-export async function failed<Data>(client: Client, queue: string, { limit = 100, ...unknown }: { limit?: number }): Promise<FailedJob<Data>[]> {
+export async function failed<Data>(
+  client: Client,
+  queue: string,
+  { limit = 100, ...unknown }: { limit?: number },
+): Promise<FailedJob<Data>[]> {
   rejectOptions(unknown);
   if (!Number.isInteger(limit) || limit < 1) throw new RangeError(`limit must be a whole number from 1, not ${limit}`);
   const jobs: FailedJob<Data>[] = [];
-  for (let cursor = ""; jobs.length < limit; ) {
-    const { dead_letters = [], next_cursor } = await letters(client, queue, `limit=${Math.min(PAGE_MAX, limit - jobs.length)}${cursor}`);
+  for (let cursor = ""; jobs.length < limit;) {
+    const { dead_letters = [], next_cursor } = await letters(
+      client,
+      queue,
+      `limit=${Math.min(PAGE_MAX, limit - jobs.length)}${cursor}`,
+    );
     jobs.push(...dead_letters.map(failedJob<Data>));
     if (!next_cursor) break;
     cursor = `&cursor=${encodeURIComponent(next_cursor)}`;
@@ -81,7 +111,7 @@ export async function failed<Data>(client: Client, queue: string, { limit = 100,
 
 /** Tries each gateway once. */
 export async function ping({ connection: { address, gateway } }: Client): Promise<true> {
-  for (let left = address.url.split(",").length; ; ) {
+  for (let left = address.url.split(",").length; ;) {
     try {
       for (const path of ["/health", "/session"]) await gateway.retry({ method: "GET", path }, 0);
       return true;

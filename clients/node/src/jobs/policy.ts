@@ -19,15 +19,31 @@ export interface RetryOptions {
 }
 
 /** Times are in milliseconds. An absent field uses the group's setting. The broker enforces `groupAttempts`. */
-export type Policy = { attempts?: number; backoff?: number[]; delays?: [Class<unknown>, number][]; timeout?: number; softTimeout?: number; groupAttempts?: number };
+export type Policy = {
+  attempts?: number;
+  backoff?: number[];
+  delays?: [Class<unknown>, number][];
+  timeout?: number;
+  softTimeout?: number;
+  groupAttempts?: number;
+};
 
 export function policyOf({ backoff, delays = [], timeout }: RetryOptions, softTimeout?: Duration | null): Policy {
-  const [hard, soft] = Object.entries({ timeout, softTimeout }).map(([name, time]) => (time === undefined || time === null ? undefined : milliseconds(name, time, 1)));
-  if (soft && hard && soft >= hard) throw new RangeError(`softTimeout must be shorter than timeout, which is ${hard / 1000} s`);
+  const [hard, soft] = Object.entries({ timeout, softTimeout }).map(([name, time]) =>
+    time === undefined || time === null ? undefined : milliseconds(name, time, 1),
+  );
+  if (soft && hard && soft >= hard)
+    throw new RangeError(`softTimeout must be shorter than timeout, which is ${hard / 1000} s`);
   if (soft && soft > TIMER_MS_MAX) throw new RangeError("softTimeout must be at most 24 days");
-  const range = backoff === undefined ? undefined : (typeof backoff === "object" && !isTemporalDuration(backoff) ? backoff : [backoff, backoff]);
+  const range =
+    backoff === undefined
+      ? undefined
+      : typeof backoff === "object" && !isTemporalDuration(backoff)
+        ? backoff
+        : [backoff, backoff];
   const ms = range?.map((delay) => milliseconds("backoff", delay, 0, DELAY_MS_MAX));
-  if (ms && !(ms.length === 2 && ms[0] <= ms[1])) throw new RangeError("backoff must be one delay, or the first and the longest");
+  if (ms && !(ms.length === 2 && ms[0] <= ms[1]))
+    throw new RangeError("backoff must be one delay, or the first and the longest");
   return {
     backoff: ms,
     delays: [...delays].map(([type, delay]) => {
@@ -40,11 +56,13 @@ export function policyOf({ backoff, delays = [], timeout }: RetryOptions, softTi
 }
 
 export function delayOf({ backoff, delays }: Policy, attempt: number, error: unknown): number | undefined {
-  const own = (error instanceof Retry ? error.after : undefined) ?? delays?.find(([type]) => error instanceof type)?.[1];
+  const own =
+    (error instanceof Retry ? error.after : undefined) ?? delays?.find(([type]) => error instanceof type)?.[1];
   if (own !== undefined || !backoff) return own;
   const [first, longest] = backoff;
   if (first === longest) return first;
-  const delay = Math.min(longest, first * 2 ** Math.min(attempt - 1, 40)) * JITTER[Math.floor(Math.random() * JITTER.length)];
+  const delay =
+    Math.min(longest, first * 2 ** Math.min(attempt - 1, 40)) * JITTER[Math.floor(Math.random() * JITTER.length)];
   return Math.min(DELAY_MS_MAX, Math.round(delay));
 }
 

@@ -25,15 +25,18 @@ function onProgramFailed(): void {
   if (performance.now() < failedAt + BLAME_MS) return;
   failedAt = performance.now();
   const before = signals;
-  lateSignal = sleep(LATE_SIGNAL_MS).then(() => nextTurn()).then(() => {
-    if (signals > before) stoppedAt = performance.now();
-  });
+  lateSignal = sleep(LATE_SIGNAL_MS)
+    .then(() => nextTurn())
+    .then(() => {
+      if (signals > before) stoppedAt = performance.now();
+    });
 }
 
 /** Await it before calling isFromStop(). */
 export const signalsAreKnown = () => lateSignal;
 
-export const isStop = (status: unknown, signal: unknown) => STOP_SIGNALS.includes(signal as string) || STOP_STATUSES.includes(status as number);
+export const isStop = (status: unknown, signal: unknown) =>
+  STOP_SIGNALS.includes(signal as string) || STOP_STATUSES.includes(status as number);
 
 export function watchPrograms(): void {
   if (isWatching) return;

@@ -13,7 +13,10 @@ const OWN = /((?:file:\/\/)?\/[^(]*\/)reason\.js:/.exec(new Error().stack ?? "")
 function shorten(text: string, limit: number): string {
   const data = Buffer.from(text);
   if (data.length <= limit) return text;
-  return `${data.subarray(0, (limit * 2) / 3)} ... ${data.subarray(6 - limit / 3)}`.replace(/\ufffd* \.\.\. \ufffd*/, " ... ");
+  return `${data.subarray(0, (limit * 2) / 3)} ... ${data.subarray(6 - limit / 3)}`.replace(
+    /\ufffd* \.\.\. \ufffd*/,
+    " ... ",
+  );
 }
 
 function headline(error: unknown): string {
@@ -26,7 +29,7 @@ function headline(error: unknown): string {
 
 function related(error: unknown): [label: string, error: unknown][] {
   const found = new Map<unknown, string>();
-  for (let next, pending: [string, unknown][] = [["", error]]; (next = pending.pop()) && found.size < 10_000; ) {
+  for (let next, pending: [string, unknown][] = [["", error]]; (next = pending.pop()) && found.size < 10_000;) {
     if (found.has(next[1])) continue;
     found.set(next[1], next[0]);
     if (!types.isNativeError(next[1])) continue;
@@ -40,7 +43,13 @@ function related(error: unknown): [label: string, error: unknown][] {
 function framesOf(error: unknown): { text: string; isLibrary: boolean; isKept?: boolean }[] {
   const lines = types.isNativeError(error) ? String(error.stack).replace(error.message, "").split("\n") : [];
   return lines
-    .filter((line, i) => FRAME.test(line) && line !== lines[i - 1] && !(OWN && line.includes(OWN)) && !/node:(async_hooks|internal\/(process|async))/.test(line))
+    .filter(
+      (line, i) =>
+        FRAME.test(line) &&
+        line !== lines[i - 1] &&
+        !(OWN && line.includes(OWN)) &&
+        !/node:(async_hooks|internal\/(process|async))/.test(line),
+    )
     .map((line) => ({
       text: `\n  ${line.trim().replace(/[^ (]*\/node_modules\/|file:\/\//, "")}`,
       isLibrary: /\/node_modules\/|[ (]node:|<anonymous>\)$/.test(line),
@@ -55,7 +64,12 @@ export function describe(error: unknown, limit: number): string {
   if (extra > 0) errors[ERRORS_MAX - 1][0] = `(${extra} more)\n${errors[ERRORS_MAX - 1][0]}`; // the last one is the root cause
   const parts = errors.map(([label, one]) => ({ head: label + headline(one), frames: framesOf(one) }));
   const ranked = parts.flatMap(({ frames }) =>
-    [false, true].flatMap((isLibrary) => frames.filter((frame) => frame.isLibrary === isLibrary).map((frame, i) => ({ frame, rank: i + (isLibrary ? 1e6 : 0) }))));
+    [false, true].flatMap((isLibrary) =>
+      frames
+        .filter((frame) => frame.isLibrary === isLibrary)
+        .map((frame, i) => ({ frame, rank: i + (isLibrary ? 1e6 : 0) })),
+    ),
+  );
   let left = limit - parts.length * (MORE.length + 1);
   let room = Math.max((left * 2) / 3, left - size(ranked.map(({ frame }) => frame.text).join("")));
   for (const [done, part] of [...parts].sort((a, b) => size(a.head) - size(b.head)).entries()) {
@@ -63,5 +77,12 @@ export function describe(error: unknown, limit: number): string {
     [room, left] = [room - size(part.head), left - size(part.head)];
   }
   for (const { frame } of ranked.sort((a, b) => a.rank - b.rank)) frame.isKept = (left -= size(frame.text)) >= 0;
-  return parts.map(({ head, frames }) => head + frames.map(({ text, isKept }) => (isKept ? text : "")).join("") + (frames.every(({ isKept }) => isKept) ? "" : MORE)).join("\n");
+  return parts
+    .map(
+      ({ head, frames }) =>
+        head +
+        frames.map(({ text, isKept }) => (isKept ? text : "")).join("") +
+        (frames.every(({ isKept }) => isKept) ? "" : MORE),
+    )
+    .join("\n");
 }

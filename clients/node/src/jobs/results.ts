@@ -1,9 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads the state of a sent job, and waits for its result.
 import { setTimeout as sleep } from "node:timers/promises";
-import { DrmqError, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout, isRetriable } from "../base/errors.js";
+import {
+  DrmqError,
+  GatewayError,
+  JobExpired,
+  JobFailed,
+  JobNotFound,
+  NoResult,
+  ResultTimeout,
+  isRetriable,
+} from "../base/errors.js";
 import { type Call, POLL_MS, RESPONSE_MS, backoff } from "../base/gateway.js";
-import { type Bytes, type Duration, asText, decodeResult, decodeText, encode, milliseconds, ownText, rejectOptions, unstored } from "../base/values.js";
+import {
+  type Bytes,
+  type Duration,
+  asText,
+  decodeResult,
+  decodeText,
+  encode,
+  milliseconds,
+  ownText,
+  rejectOptions,
+  unstored,
+} from "../base/values.js";
 import { type Client, SOCKETS_MAX, topicPath } from "./client.js";
 
 // Further callers poll without waiting, so that connections stay free.
@@ -81,11 +101,25 @@ export interface SentJob<Result> {
 }
 
 type State = JobStatus["state"];
-export type ResultReply = { state: State; status?: State; value: Bytes; error?: Bytes; exit_status?: number; attempt?: number; snoozes?: number; progress?: string };
+export type ResultReply = {
+  state: State;
+  status?: State;
+  value: Bytes;
+  error?: Bytes;
+  exit_status?: number;
+  attempt?: number;
+  snoozes?: number;
+  progress?: string;
+};
 
 async function poll<T>(client: Client, path: string, left: number, signal?: AbortSignal): Promise<T> {
   const wait = client.longPolls < LONG_POLLS_MAX ? Math.ceil(Math.min(POLL_MS, left)) : 0;
-  const call = { method: "GET", path: `${path}?wait_ms=${wait}`, timeout: Math.min(wait + RESPONSE_MS, left + 5000), signal };
+  const call = {
+    method: "GET",
+    path: `${path}?wait_ms=${wait}`,
+    timeout: Math.min(wait + RESPONSE_MS, left + 5000),
+    signal,
+  };
   if (wait > 0) client.longPolls++;
   try {
     return await client.connection.gateway.once(call);
@@ -98,13 +132,20 @@ type Requester = <T>(call: Call) => Promise<T>;
 type PathFinder = (request: Requester) => Promise<string | undefined>;
 
 /** Polls `path` until its response has a final state. A function finds the path first, within the same timeout. If the job is gone, `findOther` can name another. */
-export async function awaitEnd<T extends { state: string }>(client: Client, name: string, path: string | PathFinder, options: WaitOptions, findOther?: PathFinder): Promise<T> {
+export async function awaitEnd<T extends { state: string }>(
+  client: Client,
+  name: string,
+  path: string | PathFinder,
+  options: WaitOptions,
+  findOther?: PathFinder,
+): Promise<T> {
   if (typeof options !== "object") throw new TypeError('Pass options such as { timeout: "30s" }');
   const { timeout, signal, ...unknown } = options;
   rejectOptions(unknown);
   const deadline = timeout === undefined ? Infinity : performance.now() + milliseconds("timeout", timeout);
   const left = () => Math.max(0, deadline - performance.now());
-  const once: Requester = (call) => client.connection.gateway.once({ ...call, timeout: Math.min(RESPONSE_MS, left() + 5000), signal });
+  const once: Requester = (call) =>
+    client.connection.gateway.once({ ...call, timeout: Math.min(RESPONSE_MS, left() + 5000), signal });
   const ask = async (): Promise<T> => {
     if (typeof path !== "string") path = (await path(once)) ?? path;
     if (typeof path !== "string") return { state: "pending" } as T;
@@ -142,32 +183,93 @@ export function jobName(given: string | number, prefix = ""): string {
   return isPosition(id) || id.startsWith("id:") ? id : `id:${prefix}${id}`;
 }
 
-type FoundReply = Pick<JobInfo, "job" | "state" | "attempts" | "retries" | "snoozes"> & { first_job: string; attempts_known: boolean } &
-  Record<"task" | "worker" | "error", string | null> & Record<`${"sent" | "due" | "started" | "ended"}_at`, number | null>;
+type FoundReply = Pick<JobInfo, "job" | "state" | "attempts" | "retries" | "snoozes"> & {
+  first_job: string;
+  attempts_known: boolean;
+} & Record<"task" | "worker" | "error", string | null> &
+  Record<`${"sent" | "due" | "started" | "ended"}_at`, number | null>;
 
-async function findJob(client: Client, topic: string, id: string, request: Requester = (call) => client.request(call)): Promise<JobInfo> {
+async function findJob(
+  client: Client,
+  topic: string,
+  id: string,
+  request: Requester = (call) => client.request(call),
+): Promise<JobInfo> {
   const path = `${topicPath(topic)}/jobs/find?job=${encodeURIComponent(id)}`;
   const found = await request<FoundReply>({ method: "GET", path }).catch((error: GatewayError) => {
     throw error.status === 404 ? new JobNotFound(`Job ${id} of queue ${topic} was not found: ${error.message}`) : error;
   });
-  const { job, first_job: firstJob, state, attempts, attempts_known: attemptsKnown, retries, snoozes, task, worker, error } = found;
-  const [sentAt, dueAt, startedAt, endedAt] = [found.sent_at, found.due_at, found.started_at, found.ended_at].map((ms) => (ms ? new Date(ms) : undefined));
-  const texts = { task: task ? (JSON.parse(`"${task}"`) as string) : undefined, worker: worker ?? undefined, error: error ?? undefined };
-  return { job, firstJob, state, attempts, attemptsKnown, retries, ...(snoozes ? { snoozes } : {}), ...texts, sentAt, dueAt, startedAt, endedAt };
+  const {
+    job,
+    first_job: firstJob,
+    state,
+    attempts,
+    attempts_known: attemptsKnown,
+    retries,
+    snoozes,
+    task,
+    worker,
+    error,
+  } = found;
+  const [sentAt, dueAt, startedAt, endedAt] = [found.sent_at, found.due_at, found.started_at, found.ended_at].map(
+    (ms) => (ms ? new Date(ms) : undefined),
+  );
+  const texts = {
+    task: task ? (JSON.parse(`"${task}"`) as string) : undefined,
+    worker: worker ?? undefined,
+    error: error ?? undefined,
+  };
+  return {
+    job,
+    firstJob,
+    state,
+    attempts,
+    attemptsKnown,
+    retries,
+    ...(snoozes ? { snoozes } : {}),
+    ...texts,
+    sentAt,
+    dueAt,
+    startedAt,
+    endedAt,
+  };
 }
 
 /** Only the history knows the attempts of a finished job that has no id. The user may not read it. */
 async function withLastRun(client: Client, topic: string, info: JobInfo): Promise<JobInfo> {
-  type Run = { outcome: string; attempt: number; task: string | null; worker: string | null; started_at: number | null; ended_at: number };
+  type Run = {
+    outcome: string;
+    attempt: number;
+    task: string | null;
+    worker: string | null;
+    started_at: number | null;
+    ended_at: number;
+  };
   const path = `${topicPath(topic)}/jobs/history?job=${info.job}&group=${encodeURIComponent(client.group)}&limit=1`;
-  const run = await client.request<{ runs: Run[] }>({ method: "GET", path }).then(({ runs }) => runs.at(0), (error: unknown) => (isRetriable(error) ? Promise.reject(error) : undefined));
+  const run = await client.request<{ runs: Run[] }>({ method: "GET", path }).then(
+    ({ runs }) => runs.at(0),
+    (error: unknown) => (isRetriable(error) ? Promise.reject(error) : undefined),
+  );
   if (!run || !["done", "dead"].includes(run.outcome)) return info;
   const times = { startedAt: run.started_at ? new Date(run.started_at) : undefined, endedAt: new Date(run.ended_at) };
-  return { ...info, ...times, attempts: run.attempt, attemptsKnown: true, task: info.task ?? run.task ?? undefined, worker: run.worker ?? undefined };
+  return {
+    ...info,
+    ...times,
+    attempts: run.attempt,
+    attemptsKnown: true,
+    task: info.task ?? run.task ?? undefined,
+    worker: run.worker ?? undefined,
+  };
 }
 
 /** Returns the job's task if that is known not to be `task`. The user may only be allowed to send. */
-export async function otherTask(client: Client, topic: string, id: string, task: string, request?: Requester): Promise<string | undefined> {
+export async function otherTask(
+  client: Client,
+  topic: string,
+  id: string,
+  task: string,
+  request?: Requester,
+): Promise<string | undefined> {
   const found = await findJob(client, topic, id, request).catch((error: unknown) => {
     if (!(error instanceof JobNotFound || (error instanceof GatewayError && error.status === 403))) throw error;
   });
@@ -177,11 +279,16 @@ export async function otherTask(client: Client, topic: string, id: string, task:
 /** Returns how many of the jobs the client's group had not finished. */
 export async function cancelJobs(client: Client, topic: string, jobs: string[]): Promise<number> {
   type Row = { job: string; group: string | null; result: string; explanation: string };
-  const { results } = await client.request<{ results: Row[] }>({ method: "POST", path: `${topicPath(topic)}/jobs/cancel`, body: encode({ jobs }) });
+  const { results } = await client.request<{ results: Row[] }>({
+    method: "POST",
+    path: `${topicPath(topic)}/jobs/cancel`,
+    body: encode({ jobs }),
+  });
   const refused = results.find(({ result }) => ["limit", "moved"].includes(result));
   if (refused) throw new DrmqError(`Cannot cancel job ${refused.job} of queue ${topic}: ${refused.explanation}`);
   const cancelled = new Set(results.filter(({ result }) => result === "cancelled").map(({ job }) => job));
-  for (const { job, group, result } of results) if (result === "finished" && group === client.group) cancelled.delete(job);
+  for (const { job, group, result } of results)
+    if (result === "finished" && group === client.group) cancelled.delete(job);
   return cancelled.size;
 }
 
@@ -191,10 +298,18 @@ type OutboxRow = { isWaiting?: () => Promise<boolean> };
 export type Sent = { id: string; duplicate?: boolean; replaces?: string };
 
 /** With `task`, it neither returns the result of another task nor cancels its job. With `row`, the job may not exist yet. */
-export function sentJob<Result>(client: Client, topic: string, { id, duplicate = false, replaces }: Sent, decode = (json: unknown) => json, task?: string, row?: OutboxRow): SentJob<Result> {
+export function sentJob<Result>(
+  client: Client,
+  topic: string,
+  { id, duplicate = false, replaces }: Sent,
+  decode = (json: unknown) => json,
+  task?: string,
+  row?: OutboxRow,
+): SentJob<Result> {
   const find = async (request?: Requester) => {
     const info = await findJob(client, topic, id, request);
-    if (!row?.isWaiting || (replaces === undefined && ["ready", "delayed", "running", "retrying"].includes(info.state))) return info;
+    if (!row?.isWaiting || (replaces === undefined && ["ready", "delayed", "running", "retrying"].includes(info.state)))
+      return info;
     // It may be an earlier job with the same id. A row is deleted only after its job is stored.
     if (await row.isWaiting()) throw new JobNotFound(`${name} has not been forwarded`);
     return findJob(client, topic, id, request);
@@ -214,33 +329,61 @@ export function sentJob<Result>(client: Client, topic: string, { id, duplicate =
   };
   // The cluster forgets in time where a replaced position leads.
   const findNewest: PathFinder = (request) =>
-    findJob(client, topic, `id:${replaces}`, request).then(({ job }) => path(job), (error: unknown) => (error instanceof JobNotFound ? undefined : Promise.reject(error)));
+    findJob(client, topic, `id:${replaces}`, request).then(
+      ({ job }) => path(job),
+      (error: unknown) => (error instanceof JobNotFound ? undefined : Promise.reject(error)),
+    );
   return {
     id,
     duplicate,
     async result(options = {}) {
       const findPath = (request: Requester) => locateOwn(request).then(path, unlessInOutbox);
-      const { state, status, value, error = "", exit_status } = await awaitEnd<ResultReply>(client, name, findPath, options, replaces === undefined ? undefined : findNewest);
+      const {
+        state,
+        status,
+        value,
+        error = "",
+        exit_status,
+      } = await awaitEnd<ResultReply>(client, name, findPath, options, replaces === undefined ? undefined : findNewest);
       if (state === "done") {
         const json = decodeResult(value);
         if (unstored(json)) throw new NoResult(`${name} has succeeded, but has no result: ${unstored(json)}`);
         return decode(json) as Result;
       }
-      if (state === "dead") throw new JobFailed(`${name} failed${exit_status ? ` with exit status ${exit_status}` : ""}: ${decodeText(error)}`);
+      if (state === "dead")
+        throw new JobFailed(
+          `${name} failed${exit_status ? ` with exit status ${exit_status}` : ""}: ${decodeText(error)}`,
+        );
       throw new (status === "expired" ? JobExpired : NoResult)(`${name} has no result: ${decodeText(error)}`);
     },
     async status() {
       const position = await locate().catch(unlessInOutbox);
       if (!position) return { state: "pending" };
-      const { state, status = state, attempt, snoozes, progress, error } = await client.request<ResultReply>({ method: "GET", path: path(position) });
-      return { state: status, attempt, ...(snoozes ? { snoozes } : {}), progress: progress ? decodeResult(progress) : undefined, error: error ? decodeText(error) : undefined };
+      const {
+        state,
+        status = state,
+        attempt,
+        snoozes,
+        progress,
+        error,
+      } = await client.request<ResultReply>({ method: "GET", path: path(position) });
+      return {
+        state: status,
+        attempt,
+        ...(snoozes ? { snoozes } : {}),
+        progress: progress ? decodeResult(progress) : undefined,
+        error: error ? decodeText(error) : undefined,
+      };
     },
     info: () => find().then((info) => (info.attemptsKnown ? info : withLastRun(client, topic, info))),
     async cancel() {
       for (const deadline = performance.now() + client.timeout; ; await sleep(OUTBOX_POLL_MS)) {
         const position = await locateOwn().catch(unlessInOutbox);
         if (position) return (await cancelJobs(client, topic, [position])) > 0;
-        if (performance.now() >= deadline) throw new ResultTimeout(`${name} was not cancelled. It is still in the outbox, or its transaction has not committed`);
+        if (performance.now() >= deadline)
+          throw new ResultTimeout(
+            `${name} was not cancelled. It is still in the outbox, or its transaction has not committed`,
+          );
       }
     },
   };

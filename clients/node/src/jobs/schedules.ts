@@ -19,7 +19,9 @@ export type Schedules = { app?: string; group?: string; wanted: Wanted[] };
 
 export function newSchedules(app: string | undefined, group: string | undefined): Schedules {
   if (app !== undefined && (typeof app !== "string" || !/^[\w-]{1,64}$/.test(app)))
-    throw new TypeError(`The name of an App must be 1 to 64 letters, digits, dashes or underscores, not ${encode(app)}`);
+    throw new TypeError(
+      `The name of an App must be 1 to 64 letters, digits, dashes or underscores, not ${encode(app)}`,
+    );
   return { app, group, wanted: [] };
 }
 
@@ -29,12 +31,15 @@ export function addSchedule({ app, wanted }: Schedules, task: string, queue: str
   if (cron === undefined && zone === undefined && every === undefined && !noOverlap) return;
   if ((cron === undefined) === (every === undefined) || (zone !== undefined && cron === undefined))
     throw new TypeError("A scheduled task needs either cron, which can have a zone, or every");
-  if ([cron, zone].some((text) => text !== undefined && typeof text !== "string")) throw new TypeError('cron and zone must be strings, such as "0 3 * * *" and "Europe/Berlin"');
-  if (app === undefined) throw new TypeError("A scheduled task needs new App({ name }), which marks the schedules of this App");
+  if ([cron, zone].some((text) => text !== undefined && typeof text !== "string"))
+    throw new TypeError('cron and zone must be strings, such as "0 3 * * *" and "Europe/Berlin"');
+  if (app === undefined)
+    throw new TypeError("A scheduled task needs new App({ name }), which marks the schedules of this App");
   if (every !== undefined) milliseconds("every", every, 1000);
   let name = `${app}.${task}`;
   const valid = name.replace(/[^\w.-]+/g, "-");
-  if (valid !== name || name.length > NAME_MAX) name = `${valid.slice(0, NAME_MAX - 9)}-${createHash("sha256").update(task).digest("hex").slice(0, 8)}`;
+  if (valid !== name || name.length > NAME_MAX)
+    name = `${valid.slice(0, NAME_MAX - 9)}-${createHash("sha256").update(task).digest("hex").slice(0, 8)}`;
   const asJson = { ...options, headers: { [APP_HEADER]: app } };
   for (const option of ["every", "expires", "keepResult"] as const) {
     if (isTemporalDuration(options[option])) asJson[option] = milliseconds(option, options[option]);
@@ -42,14 +47,21 @@ export function addSchedule({ app, wanted }: Schedules, task: string, queue: str
   wanted.push({ name, queue, data: { task, args: [] }, options: asJson });
 }
 
-const list = async (client: Client) => (await client.request<{ schedules: Stored[] }>({ method: "GET", path: "/schedules" })).schedules;
+const list = async (client: Client) =>
+  (await client.request<{ schedules: Stored[] }>({ method: "GET", path: "/schedules" })).schedules;
 
 /**
  * Declares the schedules of a worker's queues in the background. It waits through an outage, and only logs errors.
  * Returns the function to call after each later outage, from which the cluster may have returned without its data.
  * It also checks now and then, because the gateway hides a short outage of the brokers.
  */
-export function declareSchedules(schedules: Schedules, address: Address, sources: { name: string }[], signal: AbortSignal, log: Log): () => void {
+export function declareSchedules(
+  schedules: Schedules,
+  address: Address,
+  sources: { name: string }[],
+  signal: AbortSignal,
+  log: Log,
+): () => void {
   let declared: string[] = [];
   let missing: string[] = [];
   let isCheckDue = false;
@@ -59,7 +71,16 @@ export function declareSchedules(schedules: Schedules, address: Address, sources
   async function persist(verb: string, action: (client: Client) => Promise<void>): Promise<void> {
     for (let failures = 0; !signal.aborted; await backoff(failures++, signal)) {
       try {
-        const client = new Client({ ...address, token: address.tokenFile ? undefined : (address.token ?? ""), tokenFile: address.tokenFile || undefined, group: schedules.group, timeout: 0 }, true);
+        const client = new Client(
+          {
+            ...address,
+            token: address.tokenFile ? undefined : (address.token ?? ""),
+            tokenFile: address.tokenFile || undefined,
+            group: schedules.group,
+            timeout: 0,
+          },
+          true,
+        );
         for (const { name } of sources) client.served.add(name);
         return await action(client);
       } catch (error) {
@@ -71,14 +92,20 @@ export function declareSchedules(schedules: Schedules, address: Address, sources
 
   async function declare(client: Client): Promise<void> {
     // The gateway responds with 404 if a schedule is removed just after it was stored.
-    const rejected = (await reconcile(schedules, client, false, log)).filter(({ error }) => !(error instanceof GatewayError && error.status === 404));
-    declared = schedules.wanted.filter(({ name, queue }) => client.served.has(queue) && !rejected.some((one) => one.name === name)).map(({ name }) => name);
+    const rejected = (await reconcile(schedules, client, false, log)).filter(
+      ({ error }) => !(error instanceof GatewayError && error.status === 404),
+    );
+    declared = schedules.wanted
+      .filter(({ name, queue }) => client.served.has(queue) && !rejected.some((one) => one.name === name))
+      .map(({ name }) => name);
   }
 
   async function check(client: Client): Promise<void> {
     const [stored, known] = [await list(client), missing];
     missing = declared.filter((name) => !stored.some((row) => row.name === name));
-    for (const name of missing) if (!known.includes(name)) log(`Schedule ${name} is missing from the cluster, and sends no jobs. To declare it again, restart the worker`);
+    for (const name of missing)
+      if (!known.includes(name))
+        log(`Schedule ${name} is missing from the cluster, and sends no jobs. To declare it again, restart the worker`);
   }
 
   let work = schedules.app ? persist("declare", declare) : Promise.resolve();
@@ -95,7 +122,12 @@ export function declareSchedules(schedules: Schedules, address: Address, sources
 }
 
 /** Returns those that failed. Workers never prune, because they may be older than a schedule. */
-export async function reconcile({ app, wanted }: Schedules, client: Client, prunes: boolean, log: Log): Promise<Failure[]> {
+export async function reconcile(
+  { app, wanted }: Schedules,
+  client: Client,
+  prunes: boolean,
+  log: Log,
+): Promise<Failure[]> {
   const stored = await list(client);
   const owns = (row: Stored) => row.headers?.[APP_HEADER] === app && row.name.startsWith(`${app}.`);
   const failed: Failure[] = [];
@@ -110,12 +142,14 @@ export async function reconcile({ app, wanted }: Schedules, client: Client, prun
     const copy = `${app}.moving-${createHash("sha256").update(`${name}/${queue}`).digest("hex").slice(0, 8)}`;
     const oldCopy = stored.find((row) => row.name === copy);
     const old = stored.find((row) => row.name === name) ?? oldCopy;
-    if (old && !owns(old) && old.value !== encode(data)) throw new DrmqError(`The name is used by another schedule, of queue ${old.topic}`);
+    if (old && !owns(old) && old.value !== encode(data))
+      throw new DrmqError(`The name is used by another schedule, of queue ${old.topic}`);
     const isMoved = old && old.topic !== queue;
     if (isMoved && !prunes) throw new DrmqError(`It still uses queue ${old.topic}. To move it, ${PRUNE}`);
     const put = async (target: string) => {
       await client.schedule(queue, target, data, { ...options, noOverlap: !!options.noOverlap });
-      if ((isMoved || oldCopy) && [old?.state, oldCopy?.state].includes("paused")) await client.request({ method: "POST", path: `/schedules/${target}/pause` });
+      if ((isMoved || oldCopy) && [old?.state, oldCopy?.state].includes("paused"))
+        await client.request({ method: "POST", path: `/schedules/${target}/pause` });
     };
     if (isMoved) {
       await put(copy);
@@ -129,11 +163,15 @@ export async function reconcile({ app, wanted }: Schedules, client: Client, prun
     if (oldCopy) stored.splice(stored.indexOf(oldCopy), 1);
   }
 
-  for (const schedule of wanted) if (client.served.has(schedule.queue)) await store(schedule).catch(complain("declare", schedule.name));
+  for (const schedule of wanted)
+    if (client.served.has(schedule.queue)) await store(schedule).catch(complain("declare", schedule.name));
   const isDeclared = failed.length === 0;
-  for (const { name, topic } of stored.filter((row) => owns(row) && !wanted.some((schedule) => schedule.name === row.name))) {
+  for (const { name, topic } of stored.filter(
+    (row) => owns(row) && !wanted.some((schedule) => schedule.name === row.name),
+  )) {
     if (!prunes) log(`Schedule ${name} is no longer in the code. To remove it, ${PRUNE}`);
-    else if (!isDeclared) log(`Schedule ${name} is kept until all others can be declared`); // its task may have been renamed
+    else if (!isDeclared)
+      log(`Schedule ${name} is kept until all others can be declared`); // its task may have been renamed
     else await client.unschedule(topic, name).then(() => log(`Removed schedule ${name}`), complain("remove", name));
   }
   return failed;

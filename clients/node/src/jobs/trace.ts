@@ -8,8 +8,16 @@ import { Snooze } from "../base/errors.js";
 /** The headers of a job, by name. */
 export type Headers = Record<string, string>;
 
-type Span = { recordException(error: unknown): void; setStatus(status: { code: number; message: string }): void; end(): void };
-type Context = { getValue(key: symbol): unknown; setValue(key: symbol, value: unknown): Context; deleteValue(key: symbol): Context };
+type Span = {
+  recordException(error: unknown): void;
+  setStatus(status: { code: number; message: string }): void;
+  end(): void;
+};
+type Context = {
+  getValue(key: symbol): unknown;
+  setValue(key: symbol, value: unknown): Context;
+  deleteValue(key: symbol): Context;
+};
 
 interface Api {
   trace?: {
@@ -48,19 +56,33 @@ export function traceHeaders(): Headers {
 }
 
 /** Runs `body` in a span. That of a sender is a child of the current span, and that of a job is a child of its sender's. */
-export function traced<T>(name: string, queue: string, job: { id: string; headers: Headers } | undefined, body: () => Promise<T>): Promise<T> {
+export function traced<T>(
+  name: string,
+  queue: string,
+  job: { id: string; headers: Headers } | undefined,
+  body: () => Promise<T>,
+): Promise<T> {
   const { trace, context, propagation } = api();
   if (!trace || !context) return body();
   const parent = job ? (propagation?.extract(contextOf(), job.headers, ACCESS) ?? contextOf()) : context.active();
-  const attributes = { "messaging.system": "drmq", "messaging.destination.name": queue, "messaging.message.id": job?.id };
-  const span = trace.getTracer("drmq").startSpan(`${job ? "process" : "send"} ${name}`, { kind: job ? CONSUMER : PRODUCER, attributes }, parent);
+  const attributes = {
+    "messaging.system": "drmq",
+    "messaging.destination.name": queue,
+    "messaging.message.id": job?.id,
+  };
+  const span = trace
+    .getTracer("drmq")
+    .startSpan(`${job ? "process" : "send"} ${name}`, { kind: job ? CONSUMER : PRODUCER, attributes }, parent);
   const fail = (error: unknown) => {
     if (error instanceof Snooze) throw error;
     span.recordException(error);
     span.setStatus({ code: STATUS_ERROR, message: error instanceof Error ? error.message : "" });
     throw error;
   };
-  return context.with(parent.setValue(SPAN, span), body).catch(fail).finally(() => span.end());
+  return context
+    .with(parent.setValue(SPAN, span), body)
+    .catch(fail)
+    .finally(() => span.end());
 }
 
 /** Exports the remaining spans, before the process exits. */

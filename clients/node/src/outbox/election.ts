@@ -28,7 +28,9 @@ export async function secret(database: Database): Promise<string> {
   for (;;) {
     const [row] = await database.query("SELECT holder FROM drmq_outbox_leases WHERE name = 'secret'");
     if (row) return String(row.holder);
-    await database.query(`INSERT INTO drmq_outbox_leases (name, holder) VALUES ('secret', '${randomUUID()}') ON CONFLICT DO NOTHING`);
+    await database.query(
+      `INSERT INTO drmq_outbox_leases (name, holder) VALUES ('secret', '${randomUUID()}') ON CONFLICT DO NOTHING`,
+    );
   }
 }
 
@@ -55,15 +57,20 @@ export class Election {
     const [now, wanted, ended, isLeader] = [performance.now(), [] as Raw[], [] as Raw[], this.#held.has(LEADER)];
     if (now >= this.#nextRegistration) {
       this.#nextRegistration = now + REGISTER_MS;
-      await database.query(`INSERT INTO drmq_outbox_leases (name) VALUES ('leader') ON CONFLICT DO NOTHING;
-        DELETE FROM drmq_outbox_leases WHERE name ~ '^(forwarder|sender):' AND until_ms < ${NOW}; ${upsert(database, `forwarder:${this.#id}`, 3 * REGISTER_MS)}`, UNSYNCED);
+      await database.query(
+        `INSERT INTO drmq_outbox_leases (name) VALUES ('leader') ON CONFLICT DO NOTHING;
+        DELETE FROM drmq_outbox_leases WHERE name ~ '^(forwarder|sender):' AND until_ms < ${NOW}; ${upsert(database, `forwarder:${this.#id}`, 3 * REGISTER_MS)}`,
+        UNSYNCED,
+      );
     }
-    const rows = await database.query(`SELECT ${database.bytesOf("name")} AS name, holder = '${this.#id}' AS is_own, until_ms <= ${NOW} AS is_free, status,
+    const rows =
+      await database.query(`SELECT ${database.bytesOf("name")} AS name, holder = '${this.#id}' AS is_own, until_ms <= ${NOW} AS is_free, status,
       (SELECT count(*) FROM drmq_outbox_leases WHERE name LIKE 'forwarder:%' AND until_ms > ${NOW}) AS forwarders FROM drmq_outbox_leases WHERE name = 'leader' OR name LIKE 'queue:%'`);
     this.#leases = new Set(rows.map(({ name }) => raw(name)));
     if (!this.#leases.has(LEADER)) this.#nextRegistration = 0;
     for (const { name: bytes, is_own, is_free, status, forwarders } of rows) {
-      const name = raw(bytes), queue = name.slice(QUEUE.length);
+      const name = raw(bytes),
+        queue = name.slice(QUEUE.length);
       const isOver = status !== 401 && status !== 403 && now > (this.#held.get(name) ?? now) + KEEP_MS;
       this.forwarders = Number(forwarders);
       if (!is_own && !is_free) continue;
@@ -77,10 +84,17 @@ export class Election {
       `name IN (SELECT name FROM drmq_outbox_leases WHERE name ${database.among(names)} AND (holder = '${this.#id}' OR until_ms <= ${NOW}) FOR UPDATE SKIP LOCKED)`;
     if (ended.length > 0) await database.query(`DELETE FROM drmq_outbox_leases WHERE ${available(ended)}`, UNSYNCED);
     for (const name of ended) this.#leases.delete(name);
-    const taken = wanted.length === 0 ? [] : await database.query(
-      `UPDATE drmq_outbox_leases SET holder = '${this.#id}', until_ms = ${NOW} + ${LEASE_MS} WHERE ${available(wanted)} RETURNING ${database.bytesOf("name")} AS name`, UNSYNCED);
+    const taken =
+      wanted.length === 0
+        ? []
+        : await database.query(
+            `UPDATE drmq_outbox_leases SET holder = '${this.#id}', until_ms = ${NOW} + ${LEASE_MS} WHERE ${available(wanted)} RETURNING ${database.bytesOf("name")} AS name`,
+            UNSYNCED,
+          );
     this.#held = new Map(taken.map(({ name }) => [raw(name), this.#held.get(raw(name)) ?? now]));
-    this.nextTime = performance.now() + (taken.length > 0 ? RENEW_MS : Math.min(FOLLOW_MS * this.forwarders, FOLLOW_MS_MAX)) * (1 - Math.random() / 5);
+    this.nextTime =
+      performance.now() +
+      (taken.length > 0 ? RENEW_MS : Math.min(FOLLOW_MS * this.forwarders, FOLLOW_MS_MAX)) * (1 - Math.random() / 5);
   }
 
   async offer(database: Database, queue: Raw, status: number): Promise<void> {
@@ -93,9 +107,15 @@ export class Election {
   /** Also after an error, since this forwarder's role may lack a right. The others get the time to take over. */
   async resign(database: Database): Promise<void> {
     if (!this.isUsed) return;
-    await database.query(`DELETE FROM drmq_outbox_leases WHERE name = 'forwarder:${this.#id}';
-      UPDATE drmq_outbox_leases SET holder = NULL, until_ms = 0 WHERE holder = '${this.#id}'`, UNSYNCED);
+    await database.query(
+      `DELETE FROM drmq_outbox_leases WHERE name = 'forwarder:${this.#id}';
+      UPDATE drmq_outbox_leases SET holder = NULL, until_ms = 0 WHERE holder = '${this.#id}'`,
+      UNSYNCED,
+    );
     this.#held.clear();
-    [this.#nextRegistration, this.nextTime] = [0, performance.now() + 2 * Math.min(FOLLOW_MS * this.forwarders, FOLLOW_MS_MAX)];
+    [this.#nextRegistration, this.nextTime] = [
+      0,
+      performance.now() + 2 * Math.min(FOLLOW_MS * this.forwarders, FOLLOW_MS_MAX),
+    ];
   }
 }

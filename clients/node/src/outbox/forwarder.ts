@@ -29,25 +29,45 @@ const DUE = `FROM drmq_outbox WHERE version BETWEEN 1 AND ${VERSION} AND due_ms 
 const SIZE = "octet_length(data) + octet_length(options::text)";
 
 type Found = { job?: string; sent_at?: number | null; status?: number; complete_ms?: number };
-type Row = Record<"seq" | "jobId" | "data" | "message", string> & Record<"id" | "queue", Raw> & {
-  claimedMs: number; sentMs: number | null; dueMs: number | null; untilFinished?: boolean; replaces?: boolean; hasChosenId?: boolean; error?: string; isStored?: true; key?: string; duplicateOf?: string;
-};
+type Row = Record<"seq" | "jobId" | "data" | "message", string> &
+  Record<"id" | "queue", Raw> & {
+    claimedMs: number;
+    sentMs: number | null;
+    dueMs: number | null;
+    untilFinished?: boolean;
+    replaces?: boolean;
+    hasChosenId?: boolean;
+    error?: string;
+    isStored?: true;
+    key?: string;
+    duplicateOf?: string;
+  };
 type Summary = Record<"waiting" | "held" | "waiting_age_ms" | "held_age_ms" | "failed", number>;
 
 export const unicodeEscape = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 /** Names and errors quote the rows, and go to the log and to a database in any encoding. */
-const oneLine = (text: unknown) => String(text).slice(0, 1000).replace(/[^ -~]/g, unicodeEscape);
-const keyOf = (row: Row) => createHash("sha256").update(row.key ?? row.id, "latin1").digest("hex").slice(0, 16);
+const oneLine = (text: unknown) =>
+  String(text)
+    .slice(0, 1000)
+    .replace(/[^ -~]/g, unicodeEscape);
+const keyOf = (row: Row) =>
+  createHash("sha256")
+    .update(row.key ?? row.id, "latin1")
+    .digest("hex")
+    .slice(0, 16);
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** JSON.parse would round a large id, so such numbers become strings. No other option can be so large. */
 function parseOptions(text: string): Record<string, never> {
-  return JSON.parse(text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, (token) => token.replace(/^(-?\d{16,})(\.0+)?$/, '"$1"')));
+  return JSON.parse(
+    text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, (token) => token.replace(/^(-?\d{16,})(\.0+)?$/, '"$1"')),
+  );
 }
 
 export async function summarize(database: Database): Promise<Summary> {
   const age = (state: string) => `greatest(0, ${NOW} - min(created_ms) FILTER (WHERE due_ms IS ${state}))::float8`;
-  const [row] = await database.query(`SELECT count(due_ms)::float8 AS waiting, (count(*) - count(due_ms))::float8 AS held,
+  const [row] =
+    await database.query(`SELECT count(due_ms)::float8 AS waiting, (count(*) - count(due_ms))::float8 AS held,
     ${age("NOT NULL")} AS waiting_age_ms, ${age("NULL")} AS held_age_ms, count(error)::float8 AS failed FROM drmq_outbox`);
   return row as Summary;
 }
@@ -74,7 +94,11 @@ export class Forwarder {
   #hasConnected = false;
   #outage?: string; // why the last report has failed
 
-  constructor(readonly pool: OutboxPool, readonly client: Client, readonly log: (message: string) => void) {}
+  constructor(
+    readonly pool: OutboxPool,
+    readonly client: Client,
+    readonly log: (message: string) => void,
+  ) {}
 
   get databaseProblem(): string | undefined {
     if (this.#failures > 0) return "Cannot use the database";
@@ -90,7 +114,8 @@ export class Forwarder {
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted)
       await this.#serve(signal).catch((error: unknown) => {
-        if (this.#isDue("database", 10_000)) this.log(`Cannot use the table drmq_outbox, and will try again: ${oneLine(withoutSecrets(String(error)))}`);
+        if (this.#isDue("database", 10_000))
+          this.log(`Cannot use the table drmq_outbox, and will try again: ${oneLine(withoutSecrets(String(error)))}`);
         return backoff(this.#failures++, signal);
       });
   }
@@ -101,12 +126,16 @@ export class Forwarder {
     const tracker = (this.#tracker = new Tracker(database));
     let [named, woken, wake] = [[] as Raw[], -Infinity, () => {}];
     const rest = (ms: number) => sleep(Math.max(0, ms), undefined, { signal }).catch(() => {});
-    const wait = (ms: number) => new Promise<void>((resolve) => {
-      const timer = setTimeout(resolve, notices.size > 0 ? 0 : ms);
-      wake = () => (clearTimeout(timer), resolve());
-    });
+    const wait = (ms: number) =>
+      new Promise<void>((resolve) => {
+        const timer = setTimeout(resolve, notices.size > 0 ? 0 : ms);
+        wake = () => (clearTimeout(timer), resolve());
+      });
     connection.on("error", () => wake());
-    connection.on("notification", (notice) => (notices.size < CLAIM_ROWS && notices.add((notice as { payload: string }).payload), wake()));
+    connection.on(
+      "notification",
+      (notice) => (notices.size < CLAIM_ROWS && notices.add((notice as { payload: string }).payload), wake()),
+    );
     try {
       await this.#inspect(database);
       await this.#register(database).catch(() => {}); // a late request of the leader must know who may have replaced it
@@ -176,13 +205,23 @@ export class Forwarder {
   async #report(database: Database): Promise<void> {
     await this.#inspect(database);
     const [begin, summary] = [performance.now(), await summarize(database)];
-    const ms = Math.ceil(Math.min(REPORT_MS_MAX, Math.max(REPORT_MS * (database.isCurrent ? 1 : 6), (performance.now() - begin) / SCAN_SHARE)));
+    const ms = Math.ceil(
+      Math.min(
+        REPORT_MS_MAX,
+        Math.max(REPORT_MS * (database.isCurrent ? 1 : 6), (performance.now() - begin) / SCAN_SHARE),
+      ),
+    );
     this.#nextTimes.set("report", begin + ms);
     const text = describe(summary);
     if (text && this.#isDue("backlog", LATE_MS)) this.log(`${text}. See drmq-tasks-node --outbox list`);
-    const source = { database: database.name, secret: database.isCurrent ? await secret(database) : undefined, period_ms: Math.max(ms, DENIED_MS) };
+    const source = {
+      database: database.name,
+      secret: database.isCurrent ? await secret(database) : undefined,
+      period_ms: Math.max(ms, DENIED_MS),
+    };
     await this.#postReport({ ...summary, failed: undefined, ...source }).catch((error: GatewayError) => {
-      if (!error.retriable && this.#isDue("unreported", HOUR_MS)) this.log(`Cannot report the outbox to the cluster, so its health omits it: ${oneLine(error.message)}`);
+      if (!error.retriable && this.#isDue("unreported", HOUR_MS))
+        this.log(`Cannot report the outbox to the cluster, so its health omits it: ${oneLine(error.message)}`);
     });
     for (const [name, { end }] of this.#pauses) if (end < begin - HOUR_MS) this.#pauses.delete(name);
   }
@@ -192,13 +231,16 @@ export class Forwarder {
     const [now, failures] = [performance.now(), this.#pauses.get(name)?.failures ?? 0];
     const ms = retriable ? Math.max(Math.min(2000, 25 * 2 ** failures), 2 * (now - begin)) : DENIED_MS;
     this.#pauses.set(name, { end: now + ms * Math.max(1, this.#election.forwarders / 5), failures: failures + 1 });
-    if (this.#isDue(`queue ${name}`, LATE_MS)) this.log(`Cannot forward the outbox to queue ${oneLine(lenient(name))}, and will try again: ${oneLine(message)}`);
+    if (this.#isDue(`queue ${name}`, LATE_MS))
+      this.log(`Cannot forward the outbox to queue ${oneLine(lenient(name))}, and will try again: ${oneLine(message)}`);
   }
 
   /** Looks at the leases again when the next pause ends. */
   #expectPauses(): void {
     const [now, election] = [performance.now(), this.#election];
-    for (const { end } of this.#pauses.values()) if (end > now) election.nextTime = Math.min(election.nextTime, Math.max(end, now + FOLLOW_MS * election.forwarders));
+    for (const { end } of this.#pauses.values())
+      if (end > now)
+        election.nextTime = Math.min(election.nextTime, Math.max(end, now + FOLLOW_MS * election.forwarders));
   }
 
   async #create(name: Raw): Promise<void> {
@@ -211,7 +253,13 @@ export class Forwarder {
   async #isReady(name: Raw): Promise<boolean> {
     const [begin, pause] = [performance.now(), this.#pauses.get(name) ?? { end: 0, failures: 0 }];
     this.#pauses.set(name, pause);
-    return begin >= pause.end && this.#create(name).then(() => true, (error: GatewayError) => (this.#pause(name, error, begin), false));
+    return (
+      begin >= pause.end &&
+      this.#create(name).then(
+        () => true,
+        (error: GatewayError) => (this.#pause(name, error, begin), false),
+      )
+    );
   }
 
   #hold(row: Row, error: string): void {
@@ -220,23 +268,44 @@ export class Forwarder {
   }
 
   #parse(columns: Record<string, unknown>): Row {
-    const [createdMs, sentMs, claimedMs] = [Number(columns.created_ms), Number(columns.sent_ms), Number(columns.due_ms) - CLAIM_MS];
+    const [createdMs, sentMs, claimedMs] = [
+      Number(columns.created_ms),
+      Number(columns.sent_ms),
+      Number(columns.due_ms) - CLAIM_MS,
+    ];
     const names = { seq: String(columns.seq), id: raw(columns.id), queue: raw(columns.queue) };
-    const row: Row = { ...names, jobId: "", data: "", message: "", claimedMs, sentMs: sentMs === claimedMs ? null : sentMs, dueMs: 0 };
+    const row: Row = {
+      ...names,
+      jobId: "",
+      data: "",
+      message: "",
+      claimedMs,
+      sentMs: sentMs === claimedMs ? null : sentMs,
+      dueMs: 0,
+    };
     if (!columns.data) return (this.#hold(row, `The row has more than ${JOB_BYTES_MAX} bytes`), row);
     try {
-      const options: Record<string, number | string | boolean | undefined> = parseOptions(utf8.decode(columns.options as Buffer));
+      const options: Record<string, number | string | boolean | undefined> = parseOptions(
+        utf8.decode(columns.options as Buffer),
+      );
       if (Object.prototype.toString.call(options) !== "[object Object]") throw new TypeError();
       if ((row.untilFinished = options.dedup_until === "finished")) options.dedup_until = undefined;
       row.replaces = options.replace === true;
       row.hasChosenId = !!options.dedup_id || options.dedup_id === 0;
-      [row.jobId, row.data] = [row.hasChosenId ? String(options.dedup_id) : utf8.decode(columns.id as Buffer), utf8.decode(columns.data as Buffer)];
+      [row.jobId, row.data] = [
+        row.hasChosenId ? String(options.dedup_id) : utf8.decode(columns.id as Buffer),
+        utf8.decode(columns.data as Buffer),
+      ];
       // Durations count from the insertion. The gateway rejects those that are not numbers.
       const { delay_ms: delayMs, ttl_ms: ttlMs } = options as Record<string, number>;
-      if (Number.isInteger(delayMs) && delayMs >= 0) Object.assign(options, { deliver_at_ms: options.deliver_at_ms ?? createdMs + delayMs, delay_ms: undefined });
+      if (Number.isInteger(delayMs) && delayMs >= 0)
+        Object.assign(options, { deliver_at_ms: options.deliver_at_ms ?? createdMs + delayMs, delay_ms: undefined });
       const { deliver_at_ms: startMs = 0 } = options as Record<string, number>;
       if (Number.isInteger(ttlMs) && ttlMs > 0 && Number.isInteger(startMs))
-        Object.assign(options, { expires_at_ms: options.expires_at_ms ?? Math.max(startMs, createdMs) + ttlMs, ttl_ms: undefined });
+        Object.assign(options, {
+          expires_at_ms: options.expires_at_ms ?? Math.max(startMs, createdMs) + ttlMs,
+          ttl_ms: undefined,
+        });
       row.message = encode({ ...options, value: row.data, dedup_id: row.jobId });
       if (row.hasChosenId && typeof options.dedup_id === "object") this.#hold(row, "An id must be text or a number");
     } catch {
@@ -250,18 +319,28 @@ export class Forwarder {
     const paused = [...this.#pauses].filter(([, { end }]) => end > performance.now()).map(([name]) => name);
     const rows = `SELECT seq, ${SIZE} AS size ${DUE}`;
     if (this.#tracker.isUsed) named = this.#waiting = await this.#tracker.poll();
-    else if (!database.isCurrent) return `${rows} ${paused.length > 0 ? `AND queue NOT ${database.among(paused)}` : ""} ORDER BY seq LIMIT ${CLAIM_ROWS} FOR UPDATE SKIP LOCKED`;
+    else if (!database.isCurrent)
+      return `${rows} ${paused.length > 0 ? `AND queue NOT ${database.among(paused)}` : ""} ORDER BY seq LIMIT ${CLAIM_ROWS} FOR UPDATE SKIP LOCKED`;
     else if (named.length === 0) {
       // This reads one entry of the index for each queue, however many rows wait.
-      named = this.#waiting = (await database.query(`WITH RECURSIVE q (name) AS (SELECT (SELECT queue ${DUE} ORDER BY queue LIMIT 1) UNION ALL
+      named = this.#waiting = (
+        await database.query(
+          `WITH RECURSIVE q (name) AS (SELECT (SELECT queue ${DUE} ORDER BY queue LIMIT 1) UNION ALL
         SELECT (SELECT queue ${DUE} AND queue > name ORDER BY queue LIMIT 1) FROM q WHERE name IS NOT NULL)
-        SELECT ${database.bytesOf("name")} AS name FROM q WHERE name IS NOT NULL`, BY_INDEX)).map(({ name }) => raw(name));
+        SELECT ${database.bytesOf("name")} AS name FROM q WHERE name IS NOT NULL`,
+          BY_INDEX,
+        )
+      ).map(({ name }) => raw(name));
       this.#tracker.notePoll(this.#elapsed);
     }
     const names = named.filter((name) => !paused.includes(name) && this.#election.serves(name));
     while (names.length > CLAIM_QUEUES) names.splice(Math.floor(Math.random() * names.length), 1);
-    return names.map((name) => `SELECT * FROM (${rows} AND ${this.#tracker.inOrder(name)}
-      LIMIT ${this.#pauses.has(name) ? 1 : Math.floor(CLAIM_ROWS / names.length)} FOR UPDATE SKIP LOCKED) q`).join(" UNION ALL ");
+    return names
+      .map(
+        (name) => `SELECT * FROM (${rows} AND ${this.#tracker.inOrder(name)}
+      LIMIT ${this.#pauses.has(name) ? 1 : Math.floor(CLAIM_ROWS / names.length)} FOR UPDATE SKIP LOCKED) q`,
+      )
+      .join(" UNION ALL ");
   }
 
   async #claim(database: Database, named: Raw[]): Promise<Row[]> {
@@ -269,10 +348,13 @@ export class Forwarder {
     const first = await this.#dueRows(database, named);
     if (!first) return [];
     const fitting = (text: string) => database.bytesOf(`CASE WHEN ${SIZE} <= ${JOB_BYTES_MAX} THEN ${text} END`);
-    const rows = await database.query(`WITH claimed AS (UPDATE drmq_outbox SET due_ms = ${NOW} + ${CLAIM_MS}, sent_ms = coalesce(sent_ms, ${NOW}) WHERE seq = ANY (ARRAY(
+    const rows = await database.query(
+      `WITH claimed AS (UPDATE drmq_outbox SET due_ms = ${NOW} + ${CLAIM_MS}, sent_ms = coalesce(sent_ms, ${NOW}) WHERE seq = ANY (ARRAY(
         SELECT seq FROM (SELECT seq, sum(size) OVER (ORDER BY seq) - size AS ahead FROM (${first}) a ${this.#tracker.onlySeen()}) b WHERE ahead < ${REQUEST_BYTES})) RETURNING *)
       SELECT seq, ${database.bytesOf("id")} AS id, ${database.bytesOf("queue")} AS queue, ${fitting("data")} AS data, ${fitting("options::text")} AS options,
-        created_ms, sent_ms, due_ms FROM claimed ORDER BY seq`, BY_INDEX);
+        created_ms, sent_ms, due_ms FROM claimed ORDER BY seq`,
+      BY_INDEX,
+    );
     if (!database.isCurrent && !this.#tracker.isUsed) this.#tracker.notePoll(this.#elapsed); // the claim is also the poll
     if (rows.length > 0) this.#tracker.noteRow(rows.at(-1)?.seq);
     return rows.map((columns) => this.#parse(columns));
@@ -282,16 +364,25 @@ export class Forwarder {
   async #step(database: Database, named: Raw[]): Promise<boolean> {
     const rows = await this.#claim(database, named);
     const valid = rows.filter((row) => !row.error);
-    for (const name of [...new Set(valid.map((row) => row.queue))].sort((a, b) => Number(this.#pauses.has(a)) - Number(this.#pauses.has(b))))
-      if (this.#elapsed < CLAIM_MS) await this.#forward(database, name, valid.filter((row) => row.queue === name));
+    for (const name of [...new Set(valid.map((row) => row.queue))].sort(
+      (a, b) => Number(this.#pauses.has(a)) - Number(this.#pauses.has(b)),
+    ))
+      if (this.#elapsed < CLAIM_MS)
+        await this.#forward(
+          database,
+          name,
+          valid.filter((row) => row.queue === name),
+        );
     const [stored, left] = [rows.filter((row) => row.isStored), new Map<string, Raw[]>()];
-    if (stored.length > 0) await database.query(`DELETE FROM drmq_outbox WHERE id ${database.among(stored.map((row) => row.id))}`, BY_INDEX);
+    if (stored.length > 0)
+      await database.query(`DELETE FROM drmq_outbox WHERE id ${database.among(stored.map((row) => row.id))}`, BY_INDEX);
     for (const { id, error, sentMs, dueMs, claimedMs } of rows.filter((row) => !row.isStored)) {
       // A plain test of due_ms would let PostgreSQL scan all of drmq_outbox_due.
       const change = `error = coalesce(${database.literal(error)}, error), sent_ms = ${sentMs}, due_ms = ${dueMs} WHERE coalesce(due_ms, 0) = ${claimedMs + CLAIM_MS}`;
       (left.get(change) ?? left.set(change, []).get(change))?.push(id);
     }
-    for (const [change, ids] of left) await database.query(`UPDATE drmq_outbox SET ${change} AND id ${database.among(ids)}`, BY_INDEX);
+    for (const [change, ids] of left)
+      await database.query(`UPDATE drmq_outbox SET ${change} AND id ${database.among(ids)}`, BY_INDEX);
     await this.#warnOfOtherTasks(stored).catch(() => {});
     return rows.length > 0;
   }
@@ -302,8 +393,15 @@ export class Forwarder {
       if (!duplicateOf) continue;
       const task: unknown = await (async () => JSON.parse(data).task)().catch(() => undefined);
       if (typeof task !== "string" || seen.size === seen.add(`${queue} ${duplicateOf} ${task}`).size) continue;
-      const other = await otherTask(this.client, queue, duplicateOf, task, (call) => this.client.connection.gateway.once({ ...call, timeout: CLAIM_MS }));
-      if (other) this.log(oneLine(`Task ${task} was not sent, because task ${other} has used the id "${jobId}". To keep them apart, use the option idsPerTask`));
+      const other = await otherTask(this.client, queue, duplicateOf, task, (call) =>
+        this.client.connection.gateway.once({ ...call, timeout: CLAIM_MS }),
+      );
+      if (other)
+        this.log(
+          oneLine(
+            `Task ${task} was not sent, because task ${other} has used the id "${jobId}". To keep them apart, use the option idsPerTask`,
+          ),
+        );
     }
   }
 
@@ -321,7 +419,8 @@ export class Forwarder {
   async #shareIds(database: Database, rows: Row[]): Promise<string[]> {
     await this.#register(database);
     if (!this.#sender || !database.isCurrent) return [];
-    if (this.#isDue("others", 1000) || rows.some((row) => row.hasChosenId || row.sentMs)) this.#others = await otherSenders(database, this.#sender);
+    if (this.#isDue("others", 1000) || rows.some((row) => row.hasChosenId || row.sentMs))
+      this.#others = await otherSenders(database, this.#sender);
     return [this.#sender, ...this.#others];
   }
 
@@ -338,7 +437,8 @@ export class Forwarder {
         // A request cannot be repeated in parts if its ids end with their jobs.
         const first = batches.at(-1)?.[0];
         const isFull = row.replaces && batches.at(-1)?.length === REPLACING_ROWS;
-        if (row.untilFinished || !first || isFull || first.untilFinished || first.replaces !== row.replaces) batches.push([]);
+        if (row.untilFinished || !first || isFull || first.untilFinished || first.replaces !== row.replaces)
+          batches.push([]);
         batches.at(-1)?.push(row);
       }
       for (const batch of batches) await this.#send(batch, headers);
@@ -357,9 +457,14 @@ export class Forwarder {
   async #withoutOvertaking(database: Database, name: Raw, rows: Row[]): Promise<Row[]> {
     const replacing = rows.filter((row) => row.replaces);
     if (replacing.length === 0) return rows;
-    const [other] = await database.query(`SELECT seq, due_ms FROM drmq_outbox WHERE version = ${VERSION} AND due_ms IS NOT NULL
-      AND seq < ${replacing.at(-1)?.seq} AND seq NOT IN (${rows.map((row) => row.seq).join()}) AND ${this.#tracker.inOrder(name)} LIMIT 1`, BY_INDEX);
-    for (const row of replacing) if (other && BigInt(row.seq) > BigInt(String(other.seq))) row.dueMs = Math.max(1, Math.min(Number(other.due_ms), row.claimedMs + DEFER_MS));
+    const [other] = await database.query(
+      `SELECT seq, due_ms FROM drmq_outbox WHERE version = ${VERSION} AND due_ms IS NOT NULL
+      AND seq < ${replacing.at(-1)?.seq} AND seq NOT IN (${rows.map((row) => row.seq).join()}) AND ${this.#tracker.inOrder(name)} LIMIT 1`,
+      BY_INDEX,
+    );
+    for (const row of replacing)
+      if (other && BigInt(row.seq) > BigInt(String(other.seq)))
+        row.dueMs = Math.max(1, Math.min(Number(other.due_ms), row.claimedMs + DEFER_MS));
     return rows.filter((row) => !row.dueMs);
   }
 
@@ -368,10 +473,12 @@ export class Forwarder {
     const headers = senders.length > 0 && row.hasChosenId ? { "Drmq-Senders": senders.join() } : undefined;
     const find = (id: string) => {
       const path = `${topicPath(row.queue)}/jobs/find?job=id:${encodeURIComponent(Buffer.from(id).toString())}`;
-      return this.client.connection.gateway.once<Found>({ method: "GET", path, headers, timeout: CLAIM_MS }).catch((error: GatewayError): Found => {
-        if (![400, 403, 404].includes(error.status) || (error.status === 403 && id !== row.jobId)) throw error;
-        return error.problem;
-      });
+      return this.client.connection.gateway
+        .once<Found>({ method: "GET", path, headers, timeout: CLAIM_MS })
+        .catch((error: GatewayError): Found => {
+          if (![400, 403, 404].includes(error.status) || (error.status === 403 && id !== row.jobId)) throw error;
+          return error.problem;
+        });
     };
     const reply = await find(row.jobId);
     // A user who may only write is denied the jobs that exist, but not the report that one is unknown.
@@ -379,7 +486,8 @@ export class Forwarder {
     const sentAt = reply.sent_at ?? NaN;
     if (isFound && (!row.hasChosenId || sentAt >= sentMs)) row.isStored = true;
     // An earlier job with an id that the application has chosen is not this one.
-    else if (sentAt < sentMs || (reply.complete_ms ?? 0) > row.claimedMs + this.#elapsed - sentMs) row.sentMs = row.claimedMs;
+    else if (sentAt < sentMs || (reply.complete_ms ?? 0) > row.claimedMs + this.#elapsed - sentMs)
+      row.sentMs = row.claimedMs;
     else this.#hold(row, UNKNOWN);
     return !row.isStored && !row.error;
   }
@@ -393,11 +501,22 @@ export class Forwarder {
     if (replaces) headers = { "Idempotency-Key": randomUUID(), "Drmq-Row-Keys": rows.map(keyOf).join("") }; // the job of another sender must not make these duplicates
     try {
       type Reply = { results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] };
-      const post = (more?: object) => this.client.connection.gateway.once<Reply>({ method: "POST", path, body, headers: { ...headers, ...more }, timeout: CLAIM_MS });
+      const post = (more?: object) =>
+        this.client.connection.gateway.once<Reply>({
+          method: "POST",
+          path,
+          body,
+          headers: { ...headers, ...more },
+          timeout: CLAIM_MS,
+        });
       const { results } = await this.client.produce(rows[0].queue, post);
-      for (const [i, result] of results.entries()) if (result.replaced_other_task) this.log(replacedTaskWarning(rows[i].queue, rows[i].jobId));
+      for (const [i, result] of results.entries())
+        if (result.replaced_other_task) this.log(replacedTaskWarning(rows[i].queue, rows[i].jobId));
       for (const [i, { partition, offset, duplicate }] of results.entries())
-        Object.assign(rows[i], { isStored: true, duplicateOf: duplicate && rows[i].hasChosenId ? `${partition}:${offset}` : undefined });
+        Object.assign(rows[i], {
+          isStored: true,
+          duplicateOf: duplicate && rows[i].hasChosenId ? `${partition}:${offset}` : undefined,
+        });
       // Rule 5.
       for (const [i, row] of replaces ? rows.entries() : []) {
         if (!results[i].duplicate) {
@@ -407,13 +526,15 @@ export class Forwarder {
       }
     } catch (error) {
       const { status, message } = error as GatewayError;
-      if (status !== 401 && status !== 403 && !(status === 0 && message.includes("ECONNREFUSED"))) for (const row of rows) row.sentMs = row.claimedMs;
+      if (status !== 401 && status !== 403 && !(status === 0 && message.includes("ECONNREFUSED")))
+        for (const row of rows) row.sentMs = row.claimedMs;
       if (!(error instanceof GatewayError) || !ROW_ERRORS.includes(status)) throw error;
       if (rows.length === 1) return this.#hold(Object.assign(rows[0], { sentMs: null }), message);
       await this.#send(rows.slice(0, rows.length >> 1), headers);
       await this.#send(rows.slice(rows.length >> 1), headers);
     }
-    for (const row of again.values()) Object.assign(row, { isStored: undefined, key: randomUUID(), duplicateOf: undefined });
+    for (const row of again.values())
+      Object.assign(row, { isStored: undefined, key: randomUUID(), duplicateOf: undefined });
     if (again.size > 0) await this.#send([...again.values()], headers);
   }
 }

@@ -21,15 +21,22 @@ export type { Connection };
 /** A Pool of the package pg. A forwarder keeps one of its clients. */
 export interface OutboxPool {
   /** Takes a client from the pool. */
-  connect(): Promise<Connection & { on(event: "notification" | "error", listener: (message: unknown) => void): unknown; release(destroy: boolean): void }>;
+  connect(): Promise<
+    Connection & {
+      on(event: "notification" | "error", listener: (message: unknown) => void): unknown;
+      release(destroy: boolean): void;
+    }
+  >;
 }
 
 /** The gateway would reject these options only after the transaction has committed. */
 function check({ dedup_id: id, priority, ttl_ms, expires_at_ms }: NewMessage, untilFinished?: boolean): void {
   const text = String(id ?? "none");
-  if (!text || Buffer.byteLength(text) > ID_BYTES_MAX || text.includes("\0")) throw new RangeError(`An id must have 1 to ${ID_BYTES_MAX} bytes, without NUL`);
+  if (!text || Buffer.byteLength(text) > ID_BYTES_MAX || text.includes("\0"))
+    throw new RangeError(`An id must have 1 to ${ID_BYTES_MAX} bytes, without NUL`);
   if (!/^[0-3]$/.test(String(priority ?? 0))) throw new RangeError(`priority must be 0, 1, 2 or 3, not ${priority}`);
-  if (untilFinished && (ttl_ms ?? expires_at_ms) !== undefined) throw new TypeError("untilFinished cannot be combined with expires");
+  if (untilFinished && (ttl_ms ?? expires_at_ms) !== undefined)
+    throw new TypeError("untilFinished cannot be combined with expires");
 }
 
 /** Without a listener for errors, a connection that breaks would end the application's process. */
@@ -46,9 +53,13 @@ async function queryPool(pool: OutboxPool, text: string, values?: unknown[]): Re
 export async function hasRow(pool: OutboxPool, id: string): Promise<boolean> {
   if (capturing.recordRows) return false;
   const read = async () => (await queryPool(pool, "SELECT 1 FROM drmq_outbox WHERE id = $1", [id])).rows.length > 0;
-  const timeout = sleep(READ_MS, undefined, { ref: false }).then(() => Promise.reject(new Error("The pool has not answered in time")));
+  const timeout = sleep(READ_MS, undefined, { ref: false }).then(() =>
+    Promise.reject(new Error("The pool has not answered in time")),
+  );
   return Promise.race([read(), timeout]).catch((error: unknown) => {
-    process.emitWarning(`Cannot read the outbox, so an earlier job with the same id may be taken for this one. ${withoutSecrets(String(error))}`);
+    process.emitWarning(
+      `Cannot read the outbox, so an earlier job with the same id may be taken for this one. ${withoutSecrets(String(error))}`,
+    );
     return false;
   });
 }
@@ -78,9 +89,17 @@ function wakeAfter(wire: EventEmitter | undefined, pool: OutboxPool, queue: stri
 const arrayLiteral = (items: string[]) => `{${items.map((item) => `"${item.replace(/["\\]/g, "\\$&")}"`).join()}}`;
 
 /** Returns the ids of the rows. */
-export async function insertRows(connection: Connection | Transaction, pool: OutboxPool, queue: string, messages: NewMessage[], untilFinished?: boolean): Promise<string[]> {
+export async function insertRows(
+  connection: Connection | Transaction,
+  pool: OutboxPool,
+  queue: string,
+  messages: NewMessage[],
+  untilFinished?: boolean,
+): Promise<string[]> {
   if (!isQueueName(queue)) throw new RangeError(`${NAME_RULE}, unlike ${encode(queue)}`);
-  const options = messages.map((message) => encode({ ...message, value: undefined, dedup_until: untilFinished ? "finished" : undefined }));
+  const options = messages.map((message) =>
+    encode({ ...message, value: undefined, dedup_until: untilFinished ? "finished" : undefined }),
+  );
   for (const [i, message] of messages.entries()) {
     check(message, untilFinished);
     const size = Buffer.byteLength(message.value) + Buffer.byteLength(options[i]);
@@ -88,7 +107,11 @@ export async function insertRows(connection: Connection | Transaction, pool: Out
   }
   const ids = messages.map(() => randomUUID());
   if (capturing.recordRows) {
-    capturing.recordRows(queue, untilFinished ? messages.map((message) => ({ ...message, dedup_until: "finished" })) : messages, ids);
+    capturing.recordRows(
+      queue,
+      untilFinished ? messages.map((message) => ({ ...message, dedup_until: "finished" })) : messages,
+      ids,
+    );
     return ids;
   }
   const session = sessionOf(connection);
@@ -100,7 +123,9 @@ export async function insertRows(connection: Connection | Transaction, pool: Out
   );
   if (ids.length > 0 && !warned.has(pool) && (await hasCommitted(session)) && !warned.has(pool)) {
     warned.add(pool);
-    process.emitWarning(`A job for queue ${queue} was sent on a connection outside a transaction, so no rollback can undo it. Pass the transaction itself, or run BEGIN first`);
+    process.emitWarning(
+      `A job for queue ${queue} was sent on a connection outside a transaction, so no rollback can undo it. Pass the transaction itself, or run BEGIN first`,
+    );
   }
   return ids;
 }

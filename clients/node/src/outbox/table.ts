@@ -37,7 +37,8 @@ END $$`,
     name text PRIMARY KEY, holder text, until_ms bigint NOT NULL DEFAULT 0, status integer
 )`,
 ];
-const SETTINGS = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = on; SET LOCAL jit = off; SET LOCAL statement_timeout = '50s'; ";
+const SETTINGS =
+  "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = on; SET LOCAL jit = off; SET LOCAL statement_timeout = '50s'; ";
 export const BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; ";
 export const UNSYNCED = "SET LOCAL synchronous_commit = off; ";
 // Without a time limit, a query to a machine that has vanished would never end.
@@ -65,7 +66,9 @@ export class Database {
 
   literal(value: Raw | number | null | undefined): string {
     if (typeof value !== "string") return String(value ?? "NULL");
-    return /^[\w.: -]*$/.test(value) ? `'${value}'` : `convert_from(decode('${Buffer.from(value, "latin1").toString("hex")}', 'hex'), '${this.#encoding}')`;
+    return /^[\w.: -]*$/.test(value)
+      ? `'${value}'`
+      : `convert_from(decode('${Buffer.from(value, "latin1").toString("hex")}', 'hex'), '${this.#encoding}')`;
   }
 
   among(values: Raw[]): string {
@@ -78,18 +81,27 @@ export class Database {
 
   /** Sets the properties. Returns what is wrong with the schema, if anything. */
   async inspect(): Promise<string | undefined> {
-    const [{ name, is_ascii, pid, has_trigger, has_index, may_use }] = await this.query(`SELECT convert_to(current_database(), 'SQL_ASCII') AS name,
+    const [{ name, is_ascii, pid, has_trigger, has_index, may_use }] = await this
+      .query(`SELECT convert_to(current_database(), 'SQL_ASCII') AS name,
       current_setting('server_encoding') = 'SQL_ASCII' AS is_ascii, pg_backend_pid() AS pid,
       to_regproc('drmq_outbox_notify')::oid IN (SELECT tgfoid FROM pg_trigger WHERE tgrelid = 'drmq_outbox'::regclass) AS has_trigger,
       (SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('drmq_outbox_due')) AS has_index,
       bool_and(has_table_privilege(to_regclass('drmq_outbox_leases'), p)) AS may_use FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p`);
-    [this.name, this.#encoding, this.isCurrent] = [raw(name).replace(/[^\w.-]/g, "_"), is_ascii ? "SQL_ASCII" : "UTF8", !!may_use];
+    [this.name, this.#encoding, this.isCurrent] = [
+      raw(name).replace(/[^\w.-]/g, "_"),
+      is_ascii ? "SQL_ASCII" : "UTF8",
+      !!may_use,
+    ];
     // A pooler makes up the process id. LISTEN would stay on one of its connections, which others then use.
     this.#canListen = pid === (this.connection as { processID?: number }).processID;
-    if (may_use === false) return "This role may not read and write drmq_outbox_leases, so it loads the database and shares no ids";
+    if (may_use === false)
+      return "This role may not read and write drmq_outbox_leases, so it loads the database and shares no ids";
     if (!may_use) return "The outbox has an earlier schema, which loads the database. Run --outbox create";
-    if (has_trigger) return "An earlier version has restored the outbox's trigger, which slows commits. Run --outbox create";
-    return has_index ? undefined : "The index drmq_outbox_due is missing or invalid, which loads the database. Run --outbox create";
+    if (has_trigger)
+      return "An earlier version has restored the outbox's trigger, which slows commits. Run --outbox create";
+    return has_index
+      ? undefined
+      : "The index drmq_outbox_due is missing or invalid, which loads the database. Run --outbox create";
   }
 
   /** Each notification wakes all listeners, so idle forwarders do not listen. */

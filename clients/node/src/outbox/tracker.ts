@@ -48,7 +48,8 @@ export class Tracker {
     let isNeeded = hasPauses && !this.database.isCurrent;
     if (performance.now() < this.#nextCheck && (this.isUsed || !isNeeded)) return;
     this.#nextCheck = performance.now() + CHECK_MS;
-    const [{ file, dead, issued }] = await this.database.query(`SELECT pg_relation_filenode(${TABLE}) AS file, pg_stat_get_dead_tuples(${TABLE}) AS dead,
+    const [{ file, dead, issued }] = await this.database
+      .query(`SELECT pg_relation_filenode(${TABLE}) AS file, pg_stat_get_dead_tuples(${TABLE}) AS dead,
       coalesce(CASE WHEN has_sequence_privilege(s, 'SELECT, USAGE') THEN pg_sequence_last_value(s::regclass) END, ${FIRST})::text AS issued
       FROM pg_get_serial_sequence('drmq_outbox', 'seq') s`);
     isNeeded ||= Number(dead) >= DEAD_ROWS_MIN && (this.isUsed || Math.min(...this.#durations) >= SLOW_POLL_MS);
@@ -64,8 +65,11 @@ export class Tracker {
 
   /** Rule 4. */
   async #settle(): Promise<void> {
-    const writers = (await this.database.query(`SELECT virtualtransaction AS name FROM pg_locks WHERE relation = ${TABLE} AND mode = 'RowExclusiveLock'
-      AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`)).map(({ name }) => name);
+    const writers = (
+      await this.database
+        .query(`SELECT virtualtransaction AS name FROM pg_locks WHERE relation = ${TABLE} AND mode = 'RowExclusiveLock'
+      AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`)
+    ).map(({ name }) => name);
     if (writers.some((name) => this.#writers.includes(name))) return;
     this.#settled = writers.length > 0 ? this.#mark : this.#top;
     [this.#mark, this.#writers] = [this.#top, writers];
@@ -90,9 +94,12 @@ export class Tracker {
     bounds.splice(1, Math.max(0, bounds.length - 2 * GAPS_MAX)); // joins the oldest gaps, because reading a row again does no harm
     const unseen = `'${bounds.join()}'::int8multirange`;
     const left = `${unseen} - coalesce(range_agg(int8range(seq, seq + 1)), '{}') - '{(,${this.#settled}]}'`;
-    const rows = await this.database.query(`SELECT ${this.database.bytesOf("queue")} AS name, ${SPAN}, CASE WHEN queue IS NULL THEN (${left})::text END AS unseen,
+    const rows = await this.database.query(
+      `SELECT ${this.database.bytesOf("queue")} AS name, ${SPAN}, CASE WHEN queue IS NULL THEN (${left})::text END AS unseen,
       date_part('epoch', clock_timestamp() - statement_timestamp()) AS seconds FROM unnest(${unseen}) gap,
-      LATERAL (SELECT seq, queue FROM drmq_outbox WHERE seq >= lower(gap) AND seq < upper(gap) OFFSET 0) r GROUP BY ROLLUP (queue)`, BY_INDEX);
+      LATERAL (SELECT seq, queue FROM drmq_outbox WHERE seq >= lower(gap) AND seq < upper(gap) OFFSET 0) r GROUP BY ROLLUP (queue)`,
+      BY_INDEX,
+    );
     for (const row of rows) {
       if (row.name) this.#widen(row);
       else {
@@ -107,8 +114,11 @@ export class Tracker {
     await this.#readUnseen();
     if (this.#spans.size === 0) return [];
     const spans = [...this.#spans].map(([name, span]) => `(${this.database.literal(name)}, ${span.join()})`);
-    const rows = await this.database.query(`SELECT ${this.database.bytesOf("name")} AS name, seq::text AS low, high::text FROM (VALUES ${spans.join()}) s (name, low, high),
-      LATERAL (SELECT seq FROM drmq_outbox WHERE ${WAITS} AND seq BETWEEN low AND high AND ${this.#ordered("name")} LIMIT 1) r`, BY_INDEX);
+    const rows = await this.database.query(
+      `SELECT ${this.database.bytesOf("name")} AS name, seq::text AS low, high::text FROM (VALUES ${spans.join()}) s (name, low, high),
+      LATERAL (SELECT seq FROM drmq_outbox WHERE ${WAITS} AND seq BETWEEN low AND high AND ${this.#ordered("name")} LIMIT 1) r`,
+      BY_INDEX,
+    );
     this.#spans.clear();
     for (const row of rows) this.#widen(row);
     return [...this.#spans.keys()];

@@ -13,13 +13,40 @@ export interface Connection {
 type Methods<Name extends string> = Record<Name, (...args: never[]) => unknown>;
 
 /** A transaction of Prisma 7, Prisma 8, Drizzle, Kysely, Sequelize or postgres.js, in that order. */
-export type Transaction = Methods<"$executeRawUnsafe"> | Methods<"execute" | "toSql"> | Methods<"execute" | "rollback"> | Methods<"executeQuery"> | Methods<"afterCommit"> | Methods<"unsafe">;
+export type Transaction =
+  | Methods<"$executeRawUnsafe">
+  | Methods<"execute" | "toSql">
+  | Methods<"execute" | "rollback">
+  | Methods<"executeQuery">
+  | Methods<"afterCommit">
+  | Methods<"unsafe">;
 
 type Call = (...args: unknown[]) => Promise<Record<string, unknown>[]>;
 type Template = (texts: string[], ...values: string[]) => { affectedCount(): { build(): unknown } };
 type PgClient = { connection?: EventEmitter };
-type Handle = Record<"$executeRawUnsafe" | "$connect" | "execute" | "rollback" | "executeQuery" | "afterCommit" | "authenticate" | "unsafe" | "savepoint" | "release" | "query" | "toSql" | "close" | "executePrepared", Call> &
-  { raw?: { sql?: Template }; isTransaction?: boolean; sequelize: { query: Call }; session?: { client?: PgClient }; connection?: PgClient };
+type Handle = Record<
+  | "$executeRawUnsafe"
+  | "$connect"
+  | "execute"
+  | "rollback"
+  | "executeQuery"
+  | "afterCommit"
+  | "authenticate"
+  | "unsafe"
+  | "savepoint"
+  | "release"
+  | "query"
+  | "toSql"
+  | "close"
+  | "executePrepared",
+  Call
+> & {
+  raw?: { sql?: Template };
+  isTransaction?: boolean;
+  sequelize: { query: Call };
+  session?: { client?: PgClient };
+  connection?: PgClient;
+};
 
 export interface Session {
   /** The values are strings, because each library converts arrays and JSON in its own way. */
@@ -67,7 +94,9 @@ export async function hasCommitted({ execute, wire, canAutocommit }: Session): P
 
 /** Each query of a pool may use another connection, and so would not be in the caller's transaction. */
 function rejectPool(library: string, call: string): never {
-  throw new TypeError(`connection must be a transaction of ${library}, not its database client. Pass the one that ${call} provides`);
+  throw new TypeError(
+    `connection must be a transaction of ${library}, not its database client. Pass the one that ${call} provides`,
+  );
 }
 
 export function sessionOf(connection: Connection | Transaction): Session {
@@ -77,9 +106,23 @@ export function sessionOf(connection: Connection | Transaction): Session {
   const template = has("toSql") && has("execute") && handle.raw?.sql;
   if (has("close") && (template || has("executePrepared"))) rejectPool("Prisma", "db.transaction(async (tx) => ...)");
   // Each statement uses its parameters once, and in order.
-  if (template) return { execute: (sql, values) => handle.execute(template(sql.split(/\$\d+/), ...values).affectedCount().build()), canAutocommit: true };
+  if (template)
+    return {
+      execute: (sql, values) =>
+        handle.execute(
+          template(sql.split(/\$\d+/), ...values)
+            .affectedCount()
+            .build(),
+        ),
+      canAutocommit: true,
+    };
   // This comes before the rest, because an application's own adapter may also have methods with the names below.
-  if (has("query") && !("idleCount" in handle)) return { execute: (sql, values) => handle.query(sql, values), wire: wireOf(handle as PgClient), canAutocommit: true };
+  if (has("query") && !("idleCount" in handle))
+    return {
+      execute: (sql, values) => handle.query(sql, values),
+      wire: wireOf(handle as PgClient),
+      canAutocommit: true,
+    };
   if (has("$executeRawUnsafe")) {
     if (has("$connect")) rejectPool("Prisma", "prisma.$transaction(async (tx) => ...)");
     return { execute: (sql, values) => handle.$executeRawUnsafe(sql, ...values) };
@@ -87,16 +130,34 @@ export function sessionOf(connection: Connection | Transaction): Session {
   if (has("execute") && handle.session) {
     if (!has("rollback")) rejectPool("Drizzle", "db.transaction()");
     const wire = wireOf(handle.session.client);
-    return { execute: (sql, params) => handle.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }), wire, canAutocommit: !!wire };
+    return {
+      execute: (sql, params) => handle.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }),
+      wire,
+      canAutocommit: !!wire,
+    };
   }
   if (has("executeQuery")) {
     if (!handle.isTransaction) rejectPool("Kysely", "db.transaction().execute()");
-    return { execute: (sql, parameters) => handle.executeQuery({ sql, parameters, query: { kind: "RawNode", sqlFragments: [sql], parameters: [] }, queryId: { queryId: "drmq" } }) };
+    return {
+      execute: (sql, parameters) =>
+        handle.executeQuery({
+          sql,
+          parameters,
+          query: { kind: "RawNode", sqlFragments: [sql], parameters: [] },
+          queryId: { queryId: "drmq" },
+        }),
+    };
   }
-  if (has("afterCommit")) return { execute: (sql, bind) => handle.sequelize.query(sql, { bind, transaction: handle }), wire: handle.connection?.connection };
+  if (has("afterCommit"))
+    return {
+      execute: (sql, bind) => handle.sequelize.query(sql, { bind, transaction: handle }),
+      wire: handle.connection?.connection,
+    };
   if (has("unsafe")) {
     if (!has("savepoint") && !has("release")) rejectPool("postgres.js", "sql.begin()");
     return { execute: (sql, values) => handle.unsafe(sql, values), canAutocommit: !has("savepoint") };
   }
-  throw new TypeError("connection must be a client of pg, such as that of pool.connect(), or a transaction of Prisma, Drizzle, Kysely, Sequelize, TypeORM, pg-promise or postgres.js");
+  throw new TypeError(
+    "connection must be a client of pg, such as that of pool.connect(), or a transaction of Prisma, Drizzle, Kysely, Sequelize, TypeORM, pg-promise or postgres.js",
+  );
 }

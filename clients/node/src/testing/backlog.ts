@@ -23,7 +23,10 @@ export class Entry {
   /** As the gateway reports it, once the job has ended. */
   result?: Result & { job: string };
 
-  constructor(public job: CapturedJob, readonly offset: number) {}
+  constructor(
+    public job: CapturedJob,
+    readonly offset: number,
+  ) {}
 
   get id(): string {
     return `0:${this.offset}`;
@@ -45,7 +48,18 @@ export class Entry {
   get message(): Message {
     const { job, offset, attempt, snoozes } = this;
     const { dedup_id: id, key, headers } = job.options as Partial<NewMessage>;
-    return { partition: 0, offset, delivery: attempt + snoozes, attempt, snoozes, id, key, value: encode(job.data), headers: { ...headers, ...this.headers }, lease: "" };
+    return {
+      partition: 0,
+      offset,
+      delivery: attempt + snoozes,
+      attempt,
+      snoozes,
+      id,
+      key,
+      value: encode(job.data),
+      headers: { ...headers, ...this.headers },
+      lease: "",
+    };
   }
 }
 
@@ -56,7 +70,10 @@ export class Backlog {
 
   /** Applies the options id, untilFinished and replace. A job in the outbox is also known by the id of its row. */
   add(entry: Entry, row?: string): void {
-    const { queue, options: { dedup_id: id = row, dedup_until, replace } } = entry.job;
+    const {
+      queue,
+      options: { dedup_id: id = row, dedup_until, replace },
+    } = entry.job;
     const names = [entry.id, ...(id ? [`id:${id}`] : [])].map((name) => `${queue} ${name}`);
     const old = this.#byName.get(names[1]);
     if (old && replace && this.waiting.has(old)) entry = Object.assign(old, { job: entry.job });
@@ -68,7 +85,8 @@ export class Backlog {
   addBatch(fields: Omit<OpenBatch, "pending">): void {
     const batch = { ...fields, pending: fields.entries.length };
     this.#batches.set(batch.id, batch);
-    for (const entry of batch.entries) this.add(Object.assign(entry, { batch, headers: { [BATCH_HEADER]: batch.id, [KEEP_HEADER]: "1" } }));
+    for (const entry of batch.entries)
+      this.add(Object.assign(entry, { batch, headers: { [BATCH_HEADER]: batch.id, [KEEP_HEADER]: "1" } }));
     if (batch.pending === 0) this.#endBatch(batch);
   }
 
@@ -82,15 +100,27 @@ export class Backlog {
     const [, offset] = /^partitions\/0\/results\/(\d+)$/.exec(route) ?? [];
     const [, id, wantsResults] = /^batches\/([^/]+)(\/results)?$/.exec(route) ?? [];
     const batch = this.#batches.get(id);
-    if (batch) return wantsResults ? { results: batch.entries.map((entry) => entry.report), next: null } : summaryOf(batch);
+    if (batch)
+      return wantsResults ? { results: batch.entries.map((entry) => entry.report), next: null } : summaryOf(batch);
     if (offset) return this.#byName.get(`${queue} 0:${offset}`)?.report;
-    if (route === "jobs/cancel") return { results: body.jobs.map((job) => ({ job, result: this.#cancel(this.#byName.get(`${queue} ${job}`)) })) };
+    if (route === "jobs/cancel")
+      return { results: body.jobs.map((job) => ({ job, result: this.#cancel(this.#byName.get(`${queue} ${job}`)) })) };
     if (route !== "jobs/find") return undefined;
     const entry = this.#byName.get(`${queue} ${query.get("job")}`);
     if (!entry) throw new GatewayError("The capture has not recorded it", 404);
     const { id: job, state, attempt, snoozes, result, running, error = result?.error } = entry;
     const attempts = attempt - Number(!running && (!result || state === "cancelled"));
-    return { job, first_job: job, state, attempts, attempts_known: true, retries: 0, snoozes, error, task: entry.job.task && encode(entry.job.task).slice(1, -1) };
+    return {
+      job,
+      first_job: job,
+      state,
+      attempts,
+      attempts_known: true,
+      retries: 0,
+      snoozes,
+      error,
+      task: entry.job.task && encode(entry.job.task).slice(1, -1),
+    };
   }
 
   #cancel(entry?: Entry): string {
@@ -109,6 +139,18 @@ export class Backlog {
 }
 
 function summaryOf({ id, queue, group, entries, pending }: OpenBatch): BatchSummary {
-  const [total, failed] = [entries.length, entries.filter(({ state }) => state === "dead" || state === "cancelled").length];
-  return { batch: id, queue, group, state: pending > 0 ? "running" : failed > 0 ? "failed" : "succeeded", total, pending, succeeded: total - pending - failed, failed };
+  const [total, failed] = [
+    entries.length,
+    entries.filter(({ state }) => state === "dead" || state === "cancelled").length,
+  ];
+  return {
+    batch: id,
+    queue,
+    group,
+    state: pending > 0 ? "running" : failed > 0 ? "failed" : "succeeded",
+    total,
+    pending,
+    succeeded: total - pending - failed,
+    failed,
+  };
 }

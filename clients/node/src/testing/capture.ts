@@ -27,7 +27,15 @@ export interface CapturedJob {
 }
 
 type Message = NewMessage & { topic?: string };
-type NewBatch = { topic: string; group?: string; parts?: number[]; jobs?: Message[]; then?: Message; on_failure?: Message; keep_ms?: number };
+type NewBatch = {
+  topic: string;
+  group?: string;
+  parts?: number[];
+  jobs?: Message[];
+  then?: Message;
+  on_failure?: Message;
+  keep_ms?: number;
+};
 
 const fieldsOf = ({ fields = "" }: Outcome) => JSON.parse(`{${fields.slice(1)}}`);
 
@@ -36,7 +44,10 @@ class CapturingJob extends RunningJob {
   error: unknown;
 
   override run(handler: () => unknown, convert?: (value: unknown) => unknown): Promise<Outcome> {
-    return super.run(() => (async () => handler())().catch((error: unknown) => Promise.reject((this.error = error))), convert);
+    return super.run(
+      () => (async () => handler())().catch((error: unknown) => Promise.reject((this.error = error))),
+      convert,
+    );
   }
 }
 
@@ -60,7 +71,10 @@ class Capture {
   constructor() {
     const request = async (call: Call) => this.#request(call);
     const gateway = { once: request, retry: request } as unknown as Gateway;
-    Object.assign(capturing, { connection: { address: { url: "capture" }, gateway, created: new Map() }, run: this.#run });
+    Object.assign(capturing, {
+      connection: { address: { url: "capture" }, gateway, created: new Map() },
+      run: this.#run,
+    });
     capturing.recordRows = (queue, rows, ids) => this.#record("outbox", queue, rows, ids);
   }
 
@@ -71,23 +85,45 @@ class Capture {
 
   /** Returns the summary of a batch that has ended with these results and errors, as the argument for a callback. */
   batch(outcomes: readonly unknown[]): BatchSummary {
-    const [batch, total, failed] = [`1:${this.#results.size}`, outcomes.length, outcomes.filter((outcome) => outcome instanceof Error).length];
-    this.#results.set(`batches/${batch}/results`, outcomes.map((outcome, i) =>
-      outcome instanceof Error ? { job: `0:${i}`, state: "dead", error: String(outcome) } : { job: `0:${i}`, state: "done", value: encode(new Codec().encode(outcome)) }));
-    return { batch, queue: "tasks", group: "workers", state: failed > 0 ? "failed" : "succeeded", total, pending: 0, succeeded: total - failed, failed };
+    const [batch, total, failed] = [
+      `1:${this.#results.size}`,
+      outcomes.length,
+      outcomes.filter((outcome) => outcome instanceof Error).length,
+    ];
+    this.#results.set(
+      `batches/${batch}/results`,
+      outcomes.map((outcome, i) =>
+        outcome instanceof Error
+          ? { job: `0:${i}`, state: "dead", error: String(outcome) }
+          : { job: `0:${i}`, state: "done", value: encode(new Codec().encode(outcome)) },
+      ),
+    );
+    return {
+      batch,
+      queue: "tasks",
+      group: "workers",
+      state: failed > 0 ? "failed" : "succeeded",
+      total,
+      pending: 0,
+      succeeded: total - failed,
+      failed,
+    };
   }
 
   /**
    * Runs the recorded tasks and all that follow from them, without delays. Returns the job of each attempt.
    * It throws the first error of a task, which ends that job. With `retry`, a job uses all of its attempts instead.
    */
-  async run({ retry = false, limit = 10_000, ...unknown }: { retry?: boolean; limit?: number } = {}): Promise<CapturedJob[]> {
+  async run({ retry = false, limit = 10_000, ...unknown }: { retry?: boolean; limit?: number } = {}): Promise<
+    CapturedJob[]
+  > {
     rejectOptions(unknown);
     const ran = [];
     this.#noticeClear();
     for (const entry of this.#backlog.waiting) {
       if (capturing.run !== this.#run) throw new DrmqError("A capture can run jobs only until it is closed");
-      if (ran.length >= limit) throw new DrmqError(`Task ${entry.job.task} is still waiting after ${limit} attempts in all`);
+      if (ran.length >= limit)
+        throw new DrmqError(`Task ${entry.job.task} is still waiting after ${limit} attempts in all`);
       this.#backlog.waiting.delete(entry);
       const app = capturedApps.get(entry.job.task);
       if (!app) continue;
@@ -107,7 +143,12 @@ class Capture {
     if (outcome.route === "ack") {
       if (outcome.log) process.emitWarning(`Job ${job.id} ${outcome.log}`);
       this.#recordFollowUps(job.queue, outcome);
-      this.#backlog.end(entry, outcome.result ? { state: "done", value: JSON.parse(outcome.result).value } : { state: "gone", error: "it was sent without keepResult" });
+      this.#backlog.end(
+        entry,
+        outcome.result
+          ? { state: "done", value: JSON.parse(outcome.result).value }
+          : { state: "gone", error: "it was sent without keepResult" },
+      );
     } else if (snooze || (retry && !reject)) {
       if (!snooze) entry.error = reason;
       entry[snooze ? "snoozes" : "attempt"]++;
@@ -130,7 +171,9 @@ class Capture {
     return messages.map(({ value, topic = queue, ...options }, i) => {
       const data = JSON.parse(value);
       const codec = capturing.codecs.get(data?.task);
-      const args = codec ? (codec.decode(data.args) as unknown[]).map((arg, i) => (data.omitted?.includes(i) ? undefined : arg)) : [];
+      const args = codec
+        ? (codec.decode(data.args) as unknown[]).map((arg, i) => (data.omitted?.includes(i) ? undefined : arg))
+        : [];
       const entry = new Entry({ how, queue: topic, task: codec && data.task, args, data, options }, this.jobs.length);
       this.jobs.push(entry.job);
       if (!["schedule", "batch", "then", "onFailure"].includes(how)) this.#backlog.add(entry, rows[i]);
@@ -141,8 +184,15 @@ class Capture {
   #recordBatch({ topic, group = "workers", parts = [], jobs = [], then, on_failure, keep_ms }: NewBatch): void {
     const withKeep = (job: Message) => (JSON.parse(job.value).keep ? { ...job, keep_ms } : job);
     const id = `0:${this.jobs.length}`;
-    const entries = this.#record("batch", topic, [...parts.flatMap((part) => this.#parts[part]), ...jobs].map(withKeep));
-    const callbacks = [...this.#record("then", topic, then ? [then] : []), ...this.#record("onFailure", topic, on_failure ? [on_failure] : [])];
+    const entries = this.#record(
+      "batch",
+      topic,
+      [...parts.flatMap((part) => this.#parts[part]), ...jobs].map(withKeep),
+    );
+    const callbacks = [
+      ...this.#record("then", topic, then ? [then] : []),
+      ...this.#record("onFailure", topic, on_failure ? [on_failure] : []),
+    ];
     this.#backlog.addBatch({ id, queue: topic, group, entries, callbacks });
   }
 
@@ -154,13 +204,25 @@ class Capture {
     const response = this.#backlog.respond(topic, route, query, request);
     // Nothing would run the job while the caller waits for it.
     if (response && !(query.has("wait_ms") && ["pending", "running"].includes(Object(response).state))) return response;
-    if (route === "produce") this.#record("send", topic, request.map((message: Message) => ({ ...message, ...until })));
+    if (route === "produce")
+      this.#record(
+        "send",
+        topic,
+        request.map((message: Message) => ({ ...message, ...until })),
+      );
     else if (route === "batches/parts") return { part: this.#parts.push(request.jobs) - 1 };
     else if (route === "batches") this.#recordBatch({ ...request, topic });
-    else if (method === "PUT") this.#record("schedule", topic, [{ ...request, name: decodeURIComponent(path.replace(/.*\//, "")) }]);
+    else if (method === "PUT")
+      this.#record("schedule", topic, [{ ...request, name: decodeURIComponent(path.replace(/.*\//, "")) }]);
     else if (this.#results.has(route)) return { results: this.#results.get(route), next: null };
-    else if (route) throw new DrmqError("A capture runs no jobs before run(), and then has only their results. Use startNode() for more");
-    return { batch: `0:${first}`, results: this.jobs.slice(first).map((_, i) => ({ partition: 0, offset: first + i })) };
+    else if (route)
+      throw new DrmqError(
+        "A capture runs no jobs before run(), and then has only their results. Use startNode() for more",
+      );
+    return {
+      batch: `0:${first}`,
+      results: this.jobs.slice(first).map((_, i) => ({ partition: 0, offset: first + i })),
+    };
   }
 
   #newJob(message: Delivery, queue: string, client: Client, entry?: Entry): CapturingJob {
@@ -176,7 +238,10 @@ class Capture {
 
   #recordDeath({ task, queue, message, attempt }: RunningJob, error: string): void {
     const template = capturedApps.get(task)?.onDead?.(task);
-    if (template) this.#record("onDead", queue, [JSON.parse(encode(callbackFor(template, queue, { ...message, origin: message, error, attempts: attempt })))]);
+    if (template)
+      this.#record("onDead", queue, [
+        JSON.parse(encode(callbackFor(template, queue, { ...message, origin: message, error, attempts: attempt }))),
+      ]);
   }
 
   #recordFollowUps(queue: string, { followUps = "{}" }: Outcome): void {
@@ -185,8 +250,25 @@ class Capture {
     for (const batch of batches) this.#recordBatch(batch);
   }
 
-  readonly #run = async (client: Client, queue: string, data: unknown, call: (job: RunningJob) => Promise<unknown>): Promise<unknown> => {
-    const job = this.#newJob({ partition: 0, offset: 0, value: encode(data), headers: {}, delivery: this.attempt, snoozes: this.snoozes, lease: "" }, queue, client);
+  readonly #run = async (
+    client: Client,
+    queue: string,
+    data: unknown,
+    call: (job: RunningJob) => Promise<unknown>,
+  ): Promise<unknown> => {
+    const job = this.#newJob(
+      {
+        partition: 0,
+        offset: 0,
+        value: encode(data),
+        headers: {},
+        delivery: this.attempt,
+        snoozes: this.snoozes,
+        lease: "",
+      },
+      queue,
+      client,
+    );
     const running = call(job);
     const outcome = await job.run(() => running);
     const { reject, reason } = fieldsOf(outcome);

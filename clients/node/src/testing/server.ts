@@ -36,12 +36,16 @@ export async function empty(url: string): Promise<void> {
     return new Set(reply[field].map((item) => item[key]));
   };
   const remove = async (path: string, all: Set<string>) => {
-    for (const name of all) await gateway.retry({ method: "DELETE", path: `${path}/${encodeURIComponent(name)}` }, REQUEST_MS).catch(ignoring(404));
+    for (const name of all)
+      await gateway
+        .retry({ method: "DELETE", path: `${path}/${encodeURIComponent(name)}` }, REQUEST_MS)
+        .catch(ignoring(404));
   };
 
   const topics = await names("/topics", "topics", "name");
   if (!topics.delete(MARK)) {
-    if (topics.size > 0) throw new DrmqError(`Tests would delete the topics of DRMQ_TEST_SERVER, ${url}. Start an empty node for them`);
+    if (topics.size > 0)
+      throw new DrmqError(`Tests would delete the topics of DRMQ_TEST_SERVER, ${url}. Start an empty node for them`);
     await gateway.once({ method: "POST", path: `/topics/${MARK}`, body: '{"num_partitions":1}' });
   }
   const groups = await names("/consumer-groups", "groups", "group");

@@ -18,7 +18,9 @@ function cpuQuota(): number {
     let directory = `/sys/fs/cgroup${controllers && "/cpu"}`;
     for (const name of path.split("/")) {
       directory += `/${name}`;
-      const [quota, period] = controllers ? ["quota", "period"].map((part) => read(`${directory}/cpu.cfs_${part}_us`)) : read(`${directory}/cpu.max`).split(" ");
+      const [quota, period] = controllers
+        ? ["quota", "period"].map((part) => read(`${directory}/cpu.cfs_${part}_us`))
+        : read(`${directory}/cpu.max`).split(" ");
       if (Number(quota) > 0) lowest = Math.min(lowest, Number(quota) / Number(period));
     }
   }
@@ -29,8 +31,12 @@ function cpuQuota(): number {
 export function containerWarnings(defaultProcesses: number | undefined): string[] {
   const [texts, quota] = [[] as string[], cpuQuota()];
   if (process.pid === 1)
-    texts.push("The worker is process 1, but Node cannot reap the programs that jobs leave behind, so they stay as zombies. Start the container with --init, or with init: true in Compose");
+    texts.push(
+      "The worker is process 1, but Node cannot reap the programs that jobs leave behind, so they stay as zombies. Start the container with --init, or with init: true in Compose",
+    );
   if (defaultProcesses && Math.ceil(quota) < defaultProcesses)
-    texts.push(`The worker starts a process for each of ${defaultProcesses} CPUs, but its CPU quota is only ${Number(quota.toFixed(2))}. Choose the number with --processes`);
+    texts.push(
+      `The worker starts a process for each of ${defaultProcesses} CPUs, but its CPU quota is only ${Number(quota.toFixed(2))}. Choose the number with --processes`,
+    );
   return texts;
 }

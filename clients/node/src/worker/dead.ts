@@ -14,8 +14,13 @@ const TRACE_HEADERS = ["traceparent", "tracestate"];
 export const TEMPLATE = Symbol("template");
 
 /** An item of the gateway's list of dead letters. */
-export type Letter = Pick<Message, "partition" | "offset" | "value" | "headers"> &
-  { id?: string | null; error?: string | null; stderr?: string | null; attempts: number; origin: { partition: number; offset: number } };
+export type Letter = Pick<Message, "partition" | "offset" | "value" | "headers"> & {
+  id?: string | null;
+  error?: string | null;
+  stderr?: string | null;
+  attempts: number;
+  origin: { partition: number; offset: number };
+};
 /** A task that takes a DeadJob. */
 export type DeadCallback = {
   /** The name of the task. */
@@ -59,7 +64,9 @@ function inheritedHeaders({ headers }: Letter): string[][] {
 /** Yields the letter, and then ever less of it with a description of what it lacks, in case its callback is too large. */
 export function* reductions(letter: Letter, task: string): Generator<[Letter, lacks?: string]> {
   yield [letter];
-  const headers = Object.fromEntries(inheritedHeaders(letter).filter((pair) => Buffer.byteLength(pair.join("")) <= SMALL_HEADER_BYTES));
+  const headers = Object.fromEntries(
+    inheritedHeaders(letter).filter((pair) => Buffer.byteLength(pair.join("")) <= SMALL_HEADER_BYTES),
+  );
   const value = encode({ task, args: [] });
   yield [{ ...letter, headers }, "large headers"];
   yield [{ ...letter, headers, value }, "arguments and large headers"];
@@ -70,7 +77,14 @@ export function callbackFor(template: Template, queue: string, letter: Letter): 
   const id = `${letter.origin.partition}:${letter.origin.offset}`;
   const own = { ...template.headers, [PARENT_HEADER]: `${queue}/${id}` };
   const inherited = inheritedHeaders(letter).slice(0, Math.max(0, HEADERS_MAX - Object.keys(own).length));
-  const value: Stored = { job: letter.value ?? "", queue, id, own_id: letter.id ?? null, error: letter.error ?? letter.stderr ?? "", attempts: letter.attempts };
+  const value: Stored = {
+    job: letter.value ?? "",
+    queue,
+    id,
+    own_id: letter.id ?? null,
+    error: letter.error ?? letter.stderr ?? "",
+    attempts: letter.attempts,
+  };
   const data = JSON.parse(template.value);
   data.args[0] = { $type: DEAD_TYPE, value };
   return { ...template, value: encode(data), headers: { ...Object.fromEntries(inherited), ...own } };
@@ -93,7 +107,11 @@ export class OnDead {
   readonly #byTask = new Map<string | undefined, DeadCallback & { [TEMPLATE](): Template }>(); // undefined has the default
 
   constructor(codec: Codec) {
-    const store = ({ task, args, ownId, ...facts }: DeadJob): Stored => ({ ...facts, own_id: ownId ?? null, job: encode({ task, args: codec.encode(args) }) });
+    const store = ({ task, args, ownId, ...facts }: DeadJob): Stored => ({
+      ...facts,
+      own_id: ownId ?? null,
+      job: encode({ task, args: codec.encode(args) }),
+    });
     codec.register<DeadJob, Stored>(DEAD_TYPE, DeadJob, store, (stored) => restore(codec, stored));
   }
 

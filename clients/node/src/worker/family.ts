@@ -18,7 +18,11 @@ function attempt<T>(action: () => T): T | undefined {
 function members(sessions: Set<number>): number[] {
   const isOurs = attempt(() => readlinkSync("/proc/self")) === String(process.pid); // it may belong to another PID namespace
   const table = ((isOurs && attempt(() => readdirSync("/proc"))) || []).filter(Number).flatMap((name) => {
-    const [state, parent, , session] = attempt(() => readFileSync(`/proc/${name}/stat`, "latin1"))?.split(") ").at(-1)?.split(" ") ?? [];
+    const [state, parent, , session] =
+      attempt(() => readFileSync(`/proc/${name}/stat`, "latin1"))
+        ?.split(") ")
+        .at(-1)
+        ?.split(" ") ?? [];
     return session && state !== "Z" ? [{ pid: Number(name), parent: Number(parent), session: Number(session) }] : [];
   });
   for (;;) {

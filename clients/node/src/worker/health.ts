@@ -24,7 +24,9 @@ export async function answerProbes(address: ProbeAddress, state: () => State, lo
   const server = createServer((request, response) => {
     const [path, now] = [request.url?.split("?")[0], state()];
     const status = path === "/live" ? 200 : path !== "/ready" ? 404 : now.problem ? 503 : 200;
-    response.writeHead(status, { "Content-Type": "text/plain", Connection: "close" }).end(`${status === 404 ? "Use /live or /ready" : statusOf(now)}\n`);
+    response
+      .writeHead(status, { "Content-Type": "text/plain", Connection: "close" })
+      .end(`${status === 404 ? "Use /live or /ready" : statusOf(now)}\n`);
   });
   server.maxConnections = CONNECTIONS_MAX;
   server.on("connection", (socket) => setTimeout(socket.unref().destroy.bind(socket), REQUEST_MS).unref());
@@ -50,7 +52,9 @@ export async function notifySystemd(state: () => State, log: Log): Promise<void>
       // The unit has started once the app is loaded, so that an absent broker does not hold up a boot.
       const phase = now.problem === LOADING ? [] : [now.problem === STOPPING ? "STOPPING=1" : "READY=1"];
       const words = [...phase, "WATCHDOG=1", `STATUS=${statusOf(now)}`];
-      const error = await new Promise((done) => execFile("systemd-notify", words, { env, timeout: REQUEST_MS }, done)).catch(String);
+      const error = await new Promise((done) =>
+        execFile("systemd-notify", words, { env, timeout: REQUEST_MS }, done),
+      ).catch(String);
       hasFailed = !!error;
       if (hasFailed && !hasWarned) log(`Cannot notify systemd: ${error}`);
       hasWarned ||= hasFailed;

@@ -13,7 +13,8 @@ const EXTEND_MS = 2000;
 /** Leases are not extended while the last call of `beat` is longer ago than `patience`. */
 export type KeeperOptions = { address: Address; lease: number; patience: number; confirmFrom: number };
 export type Received = { messages: Message[]; limited?: boolean; paused?: string; warning?: string };
-export type KeeperEvent = { path: string; lost: string[] } | { path: string; cancelled: string[] } | { warning: string } | { outage?: string };
+export type KeeperEvent =
+  { path: string; lost: string[] } | { path: string; cancelled: string[] } | { warning: string } | { outage?: string };
 export type Keeper = Omit<LeaseKeeper, "options" | "notify">;
 
 /** `deadline` is 0 once the lease has been reported as lost. `progress` goes with every extension. */
@@ -29,19 +30,37 @@ export class LeaseKeeper {
   #beat = performance.now();
   #outage?: string = CONNECTING;
 
-  constructor(readonly options: KeeperOptions, readonly notify: (event: KeeperEvent) => void) {
+  constructor(
+    readonly options: KeeperOptions,
+    readonly notify: (event: KeeperEvent) => void,
+  ) {
     this.#gateway = new Gateway(options.address, Infinity);
-    this.#timer = setInterval(() => {
-      for (const [path, leases] of this.#leases) void this.#extend(path, leases);
-    }, Math.min(options.lease / 6, 500));
+    this.#timer = setInterval(
+      () => {
+        for (const [path, leases] of this.#leases) void this.#extend(path, leases);
+      },
+      Math.min(options.lease / 6, 500),
+    );
   }
 
   async receive(path: string, request: object): Promise<Received> {
     const poll = new AbortController();
     // A gateway that reports no attempts rejects the field `runs` before it leases a job.
     const body = encode({ wait_ms: POLL_MS, ...request, lease_ms: this.options.lease, wait_for_topic: true, runs: [] });
-    const headers = { "Drmq-Report-Pause": "1", "Drmq-Job-Details": "1", "Drmq-Reader": "worker", "Drmq-Confirm-From": String(this.options.confirmFrom) };
-    const call = { method: "POST", path: `${path}/receive`, body, headers, timeout: POLL_MS + RESPONSE_MS, signal: poll.signal };
+    const headers = {
+      "Drmq-Report-Pause": "1",
+      "Drmq-Job-Details": "1",
+      "Drmq-Reader": "worker",
+      "Drmq-Confirm-From": String(this.options.confirmFrom),
+    };
+    const call = {
+      method: "POST",
+      path: `${path}/receive`,
+      body,
+      headers,
+      timeout: POLL_MS + RESPONSE_MS,
+      signal: poll.signal,
+    };
     this.#polls.add(poll);
     try {
       const reply = await this.#request<Received>(call);
@@ -64,7 +83,13 @@ export class LeaseKeeper {
   }
 
   /** Returns the leases that had ended. `fields` are further members of the request, as JSON with a leading comma. */
-  async settle(path: string, route: string, leases: string[], fields: string, headers?: Record<string, string>): Promise<string[]> {
+  async settle(
+    path: string,
+    route: string,
+    leases: string[],
+    fields: string,
+    headers?: Record<string, string>,
+  ): Promise<string[]> {
     const stale = await this.#post(path, route, leases, fields, undefined, headers);
     if (route !== "start") this.drop(path, leases);
     return stale;
@@ -102,10 +127,27 @@ export class LeaseKeeper {
     }
   }
 
-  async #post(path: string, route: string, leases: string[], fields: string, timeout?: number, headers?: Record<string, string>): Promise<string[]> {
+  async #post(
+    path: string,
+    route: string,
+    leases: string[],
+    fields: string,
+    timeout?: number,
+    headers?: Record<string, string>,
+  ): Promise<string[]> {
     type Reply = { stale?: string[]; cancelled?: string[]; warning?: string };
-    const call = { method: "POST", path: `${path}/${route}`, body: `{"leases":${encode(leases)}${fields}}`, timeout, headers };
-    const { stale = [], cancelled, warning } = await this.#request<Reply>(call).catch((error: unknown) => {
+    const call = {
+      method: "POST",
+      path: `${path}/${route}`,
+      body: `{"leases":${encode(leases)}${fields}}`,
+      timeout,
+      headers,
+    };
+    const {
+      stale = [],
+      cancelled,
+      warning,
+    } = await this.#request<Reply>(call).catch((error: unknown) => {
       if (error instanceof GatewayError && Array.isArray(error.problem.stale)) return error.problem as Reply;
       throw error;
     });
@@ -137,8 +179,15 @@ export class LeaseKeeper {
     const deadline = performance.now() + ms;
     const progress = due.map(([, lease]) => lease.progress);
     const fields = `,"lease_ms":${ms}${progress.some(Boolean) ? `,"progress":${encode(progress)}` : ""}`;
-    const lost = await this.#post(path, "extend", due.map(([token]) => token), fields, Math.min(RESPONSE_MS, Math.max(1000, ms / 3)));
-    for (const [i, [, lease]] of due.entries()) Object.assign(lease, { deadline, hasNews: lease.progress !== progress[i] });
+    const lost = await this.#post(
+      path,
+      "extend",
+      due.map(([token]) => token),
+      fields,
+      Math.min(RESPONSE_MS, Math.max(1000, ms / 3)),
+    );
+    for (const [i, [, lease]] of due.entries())
+      Object.assign(lease, { deadline, hasNews: lease.progress !== progress[i] });
     this.drop(path, lost);
     if (lost.length > 0) this.notify({ path, lost });
   }

@@ -35,31 +35,48 @@ export class LetterReader {
   #topic: string | null = null;
   #isPaused = false;
 
-  constructor(address: Address, readonly source: Source, readonly options: Options) {
+  constructor(
+    address: Address,
+    readonly source: Source,
+    readonly options: Options,
+  ) {
     this.#gateway = new Gateway(address, 1);
     this.#callbacks = new Map(source.callbacks);
   }
 
   /** Resolves once the cluster has stored the starting point, which must be before the worker takes a job. */
   async begin(onResponse: () => void): Promise<void> {
-    for (let failures = 0; !this.#topic && !this.options.signal.aborted; )
+    for (let failures = 0; !this.#topic && !this.options.signal.aborted;)
       await this.#watch(false).then(onResponse, (error: unknown) => this.#fail(error, ++failures));
   }
 
   async run(): Promise<void> {
     const { lease, signal } = this.options;
-    const body = encode({ lease_ms: lease, max_messages: LETTERS_MAX, wait_ms: POLL_MS, consumer_id: `${hostname().slice(0, 64)}:${process.pid}` });
+    const body = encode({
+      lease_ms: lease,
+      max_messages: LETTERS_MAX,
+      wait_ms: POLL_MS,
+      consumer_id: `${hostname().slice(0, 64)}:${process.pid}`,
+    });
     const headers = { "Drmq-Report-Pause": "1", "Drmq-Reader": "watcher", "Drmq-Confirm-From": "1" }; // no start is confirmed, so a letter never uses up its attempts
-    for (let failures = 0; !signal.aborted; ) {
+    for (let failures = 0; !signal.aborted;) {
       try {
         if (!this.#topic) {
           await this.#watch(true); // the topic was deleted, so any letter is new
           continue;
         }
-        const call = { method: "POST", path: this.#path("receive"), body, headers, signal, timeout: POLL_MS + RESPONSE_MS };
+        const call = {
+          method: "POST",
+          path: this.#path("receive"),
+          body,
+          headers,
+          signal,
+          timeout: POLL_MS + RESPONSE_MS,
+        };
         const listed = new Map<string, Letter>();
         const { messages, paused } = await this.#gateway.once<Received>(call);
-        if (paused && !this.#isPaused) this.options.log(`onDead waits, because topic ${this.#topic} is paused: ${paused}`);
+        if (paused && !this.#isPaused)
+          this.options.log(`onDead waits, because topic ${this.#topic} is paused: ${paused}`);
         this.#isPaused = !!paused;
         for (const message of messages) await this.#settle(message, listed);
         failures = 0;
@@ -84,7 +101,12 @@ export class LetterReader {
   async #fail(error: unknown, failures: number): Promise<void> {
     if (this.options.signal.aborted) return;
     if (!(error instanceof GatewayError)) throw error;
-    if (!error.retriable) throw new GatewayError(`onDead in queue ${this.source.name} cannot read the dead letters: ${error.message}`, error.status, error.problem);
+    if (!error.retriable)
+      throw new GatewayError(
+        `onDead in queue ${this.source.name} cannot read the dead letters: ${error.message}`,
+        error.status,
+        error.problem,
+      );
     this.options.warn(`Cannot watch for dead jobs, and will try again: ${error}`);
     await backoff(failures, this.options.signal);
   }
@@ -95,19 +117,25 @@ export class LetterReader {
   }
 
   async #post(route: string, { lease }: Message, fields: object, headers?: Call["headers"]): Promise<void> {
-    await this.#request({ method: "POST", path: this.#path(route), body: encode({ lease, ...fields }), headers }).catch((error: unknown) => {
-      if (!(error instanceof GatewayError && "stale" in error.problem)) throw error;
-    });
+    await this.#request({ method: "POST", path: this.#path(route), body: encode({ lease, ...fields }), headers }).catch(
+      (error: unknown) => {
+        if (!(error instanceof GatewayError && "stale" in error.problem)) throw error;
+      },
+    );
   }
 
   /** Returns the letter with its job's id, or undefined if it was retried or deleted. */
   async #find({ partition, offset }: Message, listed: Map<string, Letter>): Promise<Letter | undefined> {
     const key = `${partition}-${offset}`;
     if (!listed.has(key)) {
-      const page = await this.#request<{ dead_letters: Letter[] }>({ method: "GET", path: `${this.source.path}/dead-letters?cursor=${key}&limit=${LETTERS_MAX}` });
+      const page = await this.#request<{ dead_letters: Letter[] }>({
+        method: "GET",
+        path: `${this.source.path}/dead-letters?cursor=${key}&limit=${LETTERS_MAX}`,
+      });
       for (const letter of page.dead_letters) listed.set(`${letter.partition}-${letter.offset}`, letter);
     }
-    if (!listed.has(key)) { // a list from a node that lags must not cost a callback
+    if (!listed.has(key)) {
+      // a list from a node that lags must not cost a callback
       const path = `/consumer-groups/drmqctl-redrive/topics/${this.#topic}/partitions/${partition}/messages/${offset}`;
       const { state } = await this.#request<{ state: string }>({ method: "GET", path });
       if (!["done", "cancelled", "gone"].includes(state)) throw new DrmqError("The letter is not listed yet");
@@ -116,7 +144,10 @@ export class LetterReader {
   }
 
   async #acknowledge(message: Message, callback?: Template): Promise<void> {
-    await this.#post("ack", message, { runs: [[RUN_NAME, null, null, null]], follow_ups: callback && [{ jobs: [callback] }] });
+    await this.#post("ack", message, {
+      runs: [[RUN_NAME, null, null, null]],
+      follow_ups: callback && [{ jobs: [callback] }],
+    });
   }
 
   /** Only the gateway knows how large a callback can be. */
@@ -125,7 +156,10 @@ export class LetterReader {
     for (const [part, lacks] of reductions(letter, task)) {
       try {
         await this.#acknowledge(message, callbackFor(template, this.source.name, part));
-        if (lacks) this.options.log(`onDead for job ${letter.origin.partition}:${letter.origin.offset} of queue ${this.source.name} lacks the job's ${lacks}: ${rejection}`);
+        if (lacks)
+          this.options.log(
+            `onDead for job ${letter.origin.partition}:${letter.origin.offset} of queue ${this.source.name} lacks the job's ${lacks}: ${rejection}`,
+          );
         return;
       } catch (error) {
         if (!(error instanceof GatewayError && [400, 413].includes(error.status))) throw error;
@@ -141,11 +175,18 @@ export class LetterReader {
     try {
       const letter = template === null ? undefined : await this.#find(message, listed);
       if (letter && !template) throw new DrmqError(`This worker has no task ${JSON.stringify(task)}`);
-      await (letter && template && task ? this.#sendCallback(message, template, letter, task) : this.#acknowledge(message));
+      await (letter && template && task
+        ? this.#sendCallback(message, template, letter, task)
+        : this.#acknowledge(message));
     } catch (error) {
       if (!(error instanceof DrmqError) || (error instanceof GatewayError && !error.status)) throw error;
-      const [delay_ms, reason] = [Math.min(1000 * 2 ** message.delivery, DECLINE_MS_MAX), Buffer.from(error.message).toString("utf8", 0, 1020)];
-      this.options.log(`Cannot send onDead for letter ${message.partition}:${message.offset} of ${this.#topic}, which is due again in ${delay_ms / 1000} s: ${reason}`);
+      const [delay_ms, reason] = [
+        Math.min(1000 * 2 ** message.delivery, DECLINE_MS_MAX),
+        Buffer.from(error.message).toString("utf8", 0, 1020),
+      ];
+      this.options.log(
+        `Cannot send onDead for letter ${message.partition}:${message.offset} of ${this.#topic}, which is due again in ${delay_ms / 1000} s: ${reason}`,
+      );
       await this.#post("nack", message, { reason, delay_ms }, { "Drmq-Decline": "1", "Drmq-No-Breaker": "1" });
     }
   }

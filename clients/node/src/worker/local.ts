@@ -14,11 +14,15 @@ class LocalRunner implements Runner {
   #turnEnd = 0;
   #lanes = 0;
 
-  constructor(readonly performer: Performer, readonly capacity: number) {}
+  constructor(
+    readonly performer: Performer,
+    readonly capacity: number,
+  ) {}
 
   dispatch(): void {
     this.#turnEnd = performance.now() + AHEAD_MS;
-    for (let n = Math.min(this.capacity - this.#lanes, this.worker.waiting.length); n > 0; n--) this.#runJobs().catch(this.worker.abort);
+    for (let n = Math.min(this.capacity - this.#lanes, this.worker.waiting.length); n > 0; n--)
+      this.#runJobs().catch(this.worker.abort);
   }
 
   sweep(now: number): void {
@@ -58,7 +62,9 @@ class LocalRunner implements Runner {
         this.worker.finish(held, RELEASE);
         continue;
       }
-      const job = new RunningJob(held.message, held.source.name, this.performer.client, (text) => this.worker.progress(held, text));
+      const job = new RunningJob(held.message, held.source.name, this.performer.client, (text) =>
+        this.worker.progress(held, text),
+      );
       held.begin = performance.now();
       held.onLost = () => job.abort("has lost its lease");
       this.#running.set(held, job);
@@ -73,9 +79,21 @@ class LocalRunner implements Runner {
 
 const ignore = () => {};
 
-export function workHere(performer: Performer, sources: Source[], policies: Policy[], options: WorkerOptions, onRecovery?: () => void): Promise<void> {
+export function workHere(
+  performer: Performer,
+  sources: Source[],
+  policies: Policy[],
+  options: WorkerOptions,
+  onRecovery?: () => void,
+): Promise<void> {
   if (!options.log) process.stderr.off("error", ignore).on("error", ignore); // the reader of the log may go away
   const blocked = Math.max(...policies.map(({ timeout = BLOCKED_MS }) => timeout));
-  const worker = new Worker(performer.client.connection.address, sources, new LocalRunner(performer, options.concurrency ?? 1), options, blocked);
+  const worker = new Worker(
+    performer.client.connection.address,
+    sources,
+    new LocalRunner(performer, options.concurrency ?? 1),
+    options,
+    blocked,
+  );
   return Object.assign(worker, { onRecovery }).run();
 }

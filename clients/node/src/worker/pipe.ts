@@ -10,7 +10,13 @@ import type { Source } from "./worker.js";
 /** `maxMemory` is in bytes, or 0 for no limit. */
 export type ChildOptions = { file: string; concurrency: number; maxMemory: number };
 /** Describes the application to the parent, which never loads it. */
-export type Manifest = { address: Address; hasOutbox: boolean; schedules: Schedules; sources: Source[]; tasks: [string, Policy][] };
+export type Manifest = {
+  address: Address;
+  hasOutbox: boolean;
+  schedules: Schedules;
+  sources: Source[];
+  tasks: [string, Policy][];
+};
 /** From the parent, on descriptor 3. A job gets a new ticket each time it is sent to a child. */
 export type Order =
   | { jobs: [ticket: number, queue: string, message: Message, startBy: number][] }
@@ -39,10 +45,13 @@ export function clock(): number {
 /** An incomplete last line is dropped, because its writer was killed. */
 export function readLines<T>(stream: Readable, handle: (lines: T[]) => void): void {
   let rest = "";
-  stream.setEncoding("utf8").on("error", () => {}).on("data", (chunk: string) => {
-    const lines = chunk.split("\n");
-    lines[0] = rest + lines[0];
-    rest = lines.pop() ?? "";
-    handle(lines.map((line) => JSON.parse(line)));
-  });
+  stream
+    .setEncoding("utf8")
+    .on("error", () => {})
+    .on("data", (chunk: string) => {
+      const lines = chunk.split("\n");
+      lines[0] = rest + lines[0];
+      rest = lines.pop() ?? "";
+      handle(lines.map((line) => JSON.parse(line)));
+    });
 }

@@ -56,8 +56,16 @@ class Child {
   end?: { reason: string; ticket: number | null };
 
   constructor({ file, concurrency, maxMemory }: ChildOptions) {
-    const args = [...process.execArgv, join(__dirname, "../child.js"), JSON.stringify({ file, concurrency, maxMemory }), String(process.pid)];
-    this.process = spawn(process.execPath, args, { stdio: ["ignore", "inherit", "inherit", "pipe", "pipe"], detached: true });
+    const args = [
+      ...process.execArgv,
+      join(__dirname, "../child.js"),
+      JSON.stringify({ file, concurrency, maxMemory }),
+      String(process.pid),
+    ];
+    this.process = spawn(process.execPath, args, {
+      stdio: ["ignore", "inherit", "inherit", "pipe", "pipe"],
+      detached: true,
+    });
     this.process.on("error", (error) => (this.end = { reason: `could not start: ${error.message}`, ticket: null }));
     this.process.on("exit", () => this.kill()); // the processes that its handlers have left behind
     this.orders = (this.process.stdio[3] as Duplex).on("error", () => {}).resume();
@@ -112,12 +120,15 @@ export class Pool implements Runner {
     const children = [...this.#children].filter((child) => child.isAvailable).sort((a, b) => a.load - b.load);
     const now = clock();
     const orders = children.map((): Extract<Order, { jobs: unknown }> => ({ jobs: [] }));
-    const extra = Math.floor(Math.min(BATCH_MAX, worker.ahead / children.length, (concurrency * AHEAD_MS) / worker.jobMs));
+    const extra = Math.floor(
+      Math.min(BATCH_MAX, worker.ahead / children.length, (concurrency * AHEAD_MS) / worker.jobMs),
+    );
     const limits = children.map((child) => {
       const [first] = child.running.values();
       if (first?.isIsolated || child.queued.values().next().value?.job.isIsolated) return 0;
       const isConfirming = [...child.queued.values()].some(({ startBy }) => startBy === Infinity);
-      const wantsMore = !isConfirming && child.queued.size <= extra / 2 && !(first && performance.now() > first.begin + AHEAD_MS);
+      const wantsMore =
+        !isConfirming && child.queued.size <= extra / 2 && !(first && performance.now() > first.begin + AHEAD_MS);
       return Math.min(concurrency + (wantsMore ? extra : 0), maxJobs - child.started + child.running.size);
     });
     // The jobs are dealt out in rounds, so that none waits in one child while another child is idle.
@@ -200,11 +211,13 @@ export class Pool implements Runner {
   async close(): Promise<void> {
     this.#closer.abort();
     const timer = setTimeout(() => this.interrupt(), EXIT_MS);
-    await Promise.all([...this.#children].map((child) => {
-      if (child.isReady) this.#retire(child);
-      else child.kill();
-      return new Promise((resolve) => child.process.on("close", resolve));
-    }));
+    await Promise.all(
+      [...this.#children].map((child) => {
+        if (child.isReady) this.#retire(child);
+        else child.kill();
+        return new Promise((resolve) => child.process.on("close", resolve));
+      }),
+    );
     clearTimeout(timer);
   }
 
@@ -262,7 +275,10 @@ export class Pool implements Runner {
       case "held up": {
         const job = child.running.get(report[1]);
         if (!job || child.isKilled) return;
-        return void Object.assign(job, { stop: undefined, extendedUntil: performance.now() + Math.min(this.#policy(job).timeout ?? 0, GRACE_MS) });
+        return void Object.assign(job, {
+          stop: undefined,
+          extendedUntil: performance.now() + Math.min(this.#policy(job).timeout ?? 0, GRACE_MS),
+        });
       }
       case "late":
       case "end": {
@@ -273,7 +289,11 @@ export class Pool implements Runner {
         if (report[0] === "end" && report[2].route === "release") {
           child.hasLeftovers ||= hasPrograms(child.process.pid ?? NaN);
           child.isRetiring ||= child.hasLeftovers;
-          return this.worker?.finish(job, failure(this.#policy(job), job.message, `The job ${job.stop?.reason}`), report[3]);
+          return this.worker?.finish(
+            job,
+            failure(this.#policy(job), job.message, `The job ${job.stop?.reason}`),
+            report[3],
+          );
         }
         if (report[0] === "end") return this.worker?.finish(job, report[2], report[3]);
         child.started--;
@@ -281,7 +301,9 @@ export class Pool implements Runner {
       }
       case "full":
         child.isRetiring = true;
-        return this.options.log(`Process ${child.process.pid} uses ${Math.round(report[1] / 2 ** 20)}M of memory, and is replaced`);
+        return this.options.log(
+          `Process ${child.process.pid} uses ${Math.round(report[1] / 2 ** 20)}M of memory, and is replaced`,
+        );
       case "exit":
         child.end ??= { reason: report[1], ticket: report[2] };
     }
@@ -310,13 +332,25 @@ export class Pool implements Runner {
     // If the event loop was running, no other job kept this one from stopping.
     const isCauseKnown = child.running.get(ticket ?? 0)?.stop?.isHeard;
     for (const [own, job] of child.running) {
-      const isGuilty = isCauseKnown ? job.stop?.isHeard : child.running.size === 1 && ((ticket ?? own) === own || job.excuses >= EXCUSES_MAX);
+      const isGuilty = isCauseKnown
+        ? job.stop?.isHeard
+        : child.running.size === 1 && ((ticket ?? own) === own || job.excuses >= EXCUSES_MAX);
       if (this.#isInterrupted || job.isCancelled) this.worker?.finish(job, RELEASE);
-      else if (isGuilty) this.worker?.finish(job, { ...failure(this.#policy(job), job.message, text), isExcusable: !job.stop && isStop(exitCode, signalCode) });
+      else if (isGuilty)
+        this.worker?.finish(job, {
+          ...failure(this.#policy(job), job.message, text),
+          isExcusable: !job.stop && isStop(exitCode, signalCode),
+        });
       else again.push(Object.assign(job, { isIsolated: !isCauseKnown || job.excuses > 0, excuses: job.excuses + 1 }));
     }
-    const isExpected = this.#load || this.#isInterrupted || this.#closer.signal.aborted || child.hasLeftovers || (child.isRetiring && child.process.exitCode === 0);
-    if (again.length > 0) this.options.log(`${text}\nThese jobs keep their attempt, and run again: ${again.join(", ")}`);
+    const isExpected =
+      this.#load ||
+      this.#isInterrupted ||
+      this.#closer.signal.aborted ||
+      child.hasLeftovers ||
+      (child.isRetiring && child.process.exitCode === 0);
+    if (again.length > 0)
+      this.options.log(`${text}\nThese jobs keep their attempt, and run again: ${again.join(", ")}`);
     else if (child.running.size === 0 && !isExpected) this.options.log(text);
     this.worker?.putBack([...again, ...[...child.queued.values()].map(({ job }) => job)]);
     child.queued.clear();

@@ -9,7 +9,8 @@ const NAME_MAX = 255;
 const PLAIN_TASK = /^\{"task":("[ !#-[\]-~]{1,255}")/;
 
 /** The gateway accepts neither a zero nor half of a surrogate pair. */
-const jsonOf = (name?: string) => (name ? encode(Buffer.from(name.slice(0, NAME_MAX).replaceAll("\0", " ")).toString()) : "null");
+const jsonOf = (name?: string) =>
+  name ? encode(Buffer.from(name.slice(0, NAME_MAX).replaceAll("\0", " ")).toString()) : "null";
 
 function headerJson(value: unknown): string {
   const last: unknown = Array.isArray(value) ? value.at(-1) : value;
@@ -40,7 +41,11 @@ export function endOf({ route, isDeclined, isSnoozed }: Outcome): "succeeded" | 
 export function runsField(jobs: HeldJob[]): string {
   const epoch = Date.now() - performance.now();
   const runs = jobs.map((job) => {
-    const { value, due_at = null, headers: { [PARENT_HEADER]: parent, [TASK_HEADER]: named, [SCHEDULE_HEADER]: schedule } } = job.message;
+    const {
+      value,
+      due_at = null,
+      headers: { [PARENT_HEADER]: parent, [TASK_HEADER]: named, [SCHEDULE_HEADER]: schedule },
+    } = job.message;
     let task = job.source.taskAttempts ? (PLAIN_TASK.exec(value ?? "")?.[1] ?? jsonOf(taskOf(job))) : "null";
     let origin = typeof parent === "string" ? `job:${parent}` : "";
     if (task === "null") task = headerJson(named);

@@ -8,7 +8,17 @@ import { hostname } from "node:os";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { GatewayError, Interrupted, isRetriable } from "../base/errors.js";
 import { type Address, Gateway, backoff } from "../base/gateway.js";
-import { APP_HEADER, type Duration, type Limits, SCHEDULE_HEADER, encode, milliseconds, rejectOptions, takeBatch, printable } from "../base/values.js";
+import {
+  APP_HEADER,
+  type Duration,
+  type Limits,
+  SCHEDULE_HEADER,
+  encode,
+  milliseconds,
+  rejectOptions,
+  takeBatch,
+  printable,
+} from "../base/values.js";
 import type { Template } from "../jobs/client.js";
 import { type Message, type Outcome, RELEASE, RESULT_BYTES_MAX, failure } from "../jobs/job.js";
 import type { Policy } from "../jobs/policy.js";
@@ -46,7 +56,15 @@ const OTHER_APPS_MAX = 100; // that a worker warns of
 const draining = new Set<Worker>();
 
 /** `taskAttempts` is the fewest attempts that any task of the queue has. A plain queue lacks it. `app` is the name of the App. */
-export type Source = { name: string; app?: string; path: string; attempts?: number; taskAttempts?: number; limits: Limits; callbacks?: [task: string, onDead: Template | null][] };
+export type Source = {
+  name: string;
+  app?: string;
+  path: string;
+  attempts?: number;
+  taskAttempts?: number;
+  limits: Limits;
+  callbacks?: [task: string, onDead: Template | null][];
+};
 
 export interface Runner {
   /** The number of jobs that it can run at once now. */
@@ -98,7 +116,11 @@ export class HeldJob {
   isIsolated = false;
   excuses = 0;
 
-  constructor(readonly message: Message, readonly source: Source, public received: number) {
+  constructor(
+    readonly message: Message,
+    readonly source: Source,
+    public received: number,
+  ) {
     this.id = `${message.partition}:${message.offset}`;
   }
 
@@ -170,13 +192,33 @@ export class Worker {
   #error: unknown;
 
   /** `blocked` is set if handlers run on this event loop. It is how long they may block it without losing their leases. */
-  constructor(readonly address: Address, readonly sources: Source[], readonly runner: Runner, options: WorkerOptions, readonly blocked?: number) {
-    const { concurrency = 1, lease = "30s", prefetch = 8000, stopTimeout, signal, log = console.error, ...unknown } = options;
+  constructor(
+    readonly address: Address,
+    readonly sources: Source[],
+    readonly runner: Runner,
+    options: WorkerOptions,
+    readonly blocked?: number,
+  ) {
+    const {
+      concurrency = 1,
+      lease = "30s",
+      prefetch = 8000,
+      stopTimeout,
+      signal,
+      log = console.error,
+      ...unknown
+    } = options;
     rejectOptions(unknown);
     if (![concurrency, prefetch].every(Number.isInteger) || concurrency < 1 || prefetch < 0)
       throw new RangeError("concurrency must be a whole number from 1, and prefetch one from 0");
     const stopMs = stopTimeout === undefined ? Infinity : milliseconds("stopTimeout", stopTimeout);
-    this.options = { lease: milliseconds("lease", lease, ...LEASE_RANGE), stopMs, prefetch, signal, log: (text: string) => log(printable(text)) };
+    this.options = {
+      lease: milliseconds("lease", lease, ...LEASE_RANGE),
+      stopMs,
+      prefetch,
+      signal,
+      log: (text: string) => log(printable(text)),
+    };
     if (!signal) this.isSignalled = false;
     runner.worker = this;
   }
@@ -215,7 +257,8 @@ export class Worker {
   interrupt(): void {
     const running = [...this.#taken].filter((job) => job.begin < Infinity);
     this.#interruptAt = Infinity;
-    if (running.length > 0) this.#error ??= new Interrupted(`These jobs were interrupted, and will run again: ${running.join(", ")}`);
+    if (running.length > 0)
+      this.#error ??= new Interrupted(`These jobs were interrupted, and will run again: ${running.join(", ")}`);
     this.runner.interrupt();
   }
 
@@ -243,7 +286,10 @@ export class Worker {
   /** Takes back jobs that the runner has not run to their end. They are the next to run. */
   putBack(jobs: HeldJob[]): void {
     if (jobs.length === 0) return;
-    for (const job of jobs) this.#taken.delete(Object.assign(job, { begin: Infinity, onLost: undefined, stop: undefined, extendedUntil: undefined }));
+    for (const job of jobs)
+      this.#taken.delete(
+        Object.assign(job, { begin: Infinity, onLost: undefined, stop: undefined, extendedUntil: undefined }),
+      );
     this.waiting.unshift(...jobs);
     this.#release((job) => this.#isStopping || job.isLost || job.isCancelled);
   }
@@ -268,7 +314,11 @@ export class Worker {
   /** Warns once of each stored setting that differs from the code. The worker may lack the right to read them. */
   async #checkSettings(): Promise<void> {
     const gateway = new Gateway(this.address, 1);
-    for (let known: string[] = []; ; await sleep(SETTINGS_MS, undefined, { signal: this.#stopper.signal, ref: false })) {
+    for (
+      let known: string[] = [];
+      ;
+      await sleep(SETTINGS_MS, undefined, { signal: this.#stopper.signal, ref: false })
+    ) {
       try {
         const texts = await this.#differences(gateway);
         for (const text of texts) if (!known.includes(text)) this.options.log(text);
@@ -281,29 +331,45 @@ export class Worker {
 
   async #differences(gateway: Gateway): Promise<string[]> {
     type Stored = { topic: string; rate: unknown; concurrency: unknown; set_by: Record<string, string> };
-    type Settings = { group: string; max_attempts: number; set_by: Record<string, string>; queues?: Stored[] } & Record<"rate" | "concurrency" | "per_key", unknown>;
+    type Settings = { group: string; max_attempts: number; set_by: Record<string, string>; queues?: Stored[] } & Record<
+      "rate" | "concurrency" | "per_key",
+      unknown
+    >;
     const [{ path, taskAttempts }] = this.sources;
-    const call = { method: "GET", path: path.replace(/topics\/[^/]*$/, "settings"), timeout: 5000, signal: this.#stopper.signal };
+    const call = {
+      method: "GET",
+      path: path.replace(/topics\/[^/]*$/, "settings"),
+      timeout: 5000,
+      signal: this.#stopper.signal,
+    };
     const { group, max_attempts: tries, set_by, queues = [], ...ofGroup } = await gateway.once<Settings>(call);
     const texts = [];
     const attempts = Math.max(...this.sources.map((source) => source.attempts ?? 0));
     // Tasks count their own attempts, so only a lower limit affects them.
-    if (set_by.max_attempts === "administrator" && tries && attempts && (taskAttempts ? tries < attempts : tries !== attempts)) {
+    if (
+      set_by.max_attempts === "administrator" &&
+      tries &&
+      attempts &&
+      (taskAttempts ? tries < attempts : tries !== attempts)
+    ) {
       texts.push(`The option attempts is overridden: drmqctl groups alter has set it to ${tries} for group ${group}`);
     }
     for (const name of ["rate", "concurrency", "per_key"] as const) {
       const [isByWorker, option] = [set_by[name] === "worker", name.replace("_", "-")];
       // The libraries have no option for a limit per key, so an administrator's is expected.
       if ((ofGroup[name] ?? "none") === "none" || (!isByWorker && name === "per_key")) continue;
-      texts.push(`All queues of group ${group} have the limit --${option}=${ofGroup[name]}, which ${isByWorker ? "another worker" : "an administrator"} has set. ` +
-        `To remove it, run: drmqctl groups alter ${group} --${option}=default`);
+      texts.push(
+        `All queues of group ${group} have the limit --${option}=${ofGroup[name]}, which ${isByWorker ? "another worker" : "an administrator"} has set. ` +
+          `To remove it, run: drmqctl groups alter ${group} --${option}=default`,
+      );
     }
     for (const { name: queue, limits } of this.sources) {
       const stored = queues.find(({ topic }) => topic === queue);
       for (const name of ["rate", "concurrency"] as const) {
-        const [author, text] = `queue_${name}` in limits
-          ? ["administrator", "because drmqctl groups alter overrides the code"]
-          : ["worker", "which another or an earlier worker has set. To remove it, pass 0"];
+        const [author, text] =
+          `queue_${name}` in limits
+            ? ["administrator", "because drmqctl groups alter overrides the code"]
+            : ["worker", "which another or an earlier worker has set. To remove it, pass 0"];
         if (stored?.set_by[name] === author) texts.push(`Queue ${queue} has the ${name} ${stored[name]}, ${text}`);
       }
     }
@@ -311,7 +377,10 @@ export class Worker {
   }
 
   async #startKeeper(): Promise<Keeper> {
-    const { blocked, options: { lease, log } } = this;
+    const {
+      blocked,
+      options: { lease, log },
+    } = this;
     const confirmFrom = Math.min(...this.sources.map((source) => source.taskAttempts ?? 2 ** 32 - 1));
     const options = { address: this.address, lease, patience: blocked ?? Infinity, confirmFrom };
     const notify = (event: KeeperEvent) => {
@@ -322,7 +391,9 @@ export class Worker {
     };
     if (blocked === undefined) return new LeaseKeeper(options, notify);
     return keeperInThread(options, notify).catch((error: unknown) => {
-      log(`Cannot start a thread, so handlers that block the event loop can lose their leases. If drmq is bundled, make it external. ${error}`);
+      log(
+        `Cannot start a thread, so handlers that block the event loop can lose their leases. If drmq is bundled, make it external. ${error}`,
+      );
       return new LeaseKeeper(options, notify);
     });
   }
@@ -372,7 +443,9 @@ export class Worker {
   #sweep(): void {
     const now = performance.now();
     this.#keeper?.beat();
-    const stale = this.#release((job) => now > job.received + WAITING_MS && !job.isIsolated && job !== this.#suspect?.job);
+    const stale = this.#release(
+      (job) => now > job.received + WAITING_MS && !job.isIsolated && job !== this.#suspect?.job,
+    );
     for (const job of stale) this.#passedOver.add(job.source);
     for (const job of this.#taken) {
       if (job.isSlow || now < job.begin + SLOW_MS) continue;
@@ -381,7 +454,8 @@ export class Worker {
     }
     this.runner.sweep(now);
     this.hasRoom.notify(); // the runner may have taken the jobs that had waited too long for #roomIn
-    if (this.isSignalled || now > this.#doubtEnd) for (const [job, outcome] of this.#doubtful.splice(0)) this.#conclude(job, outcome);
+    if (this.isSignalled || now > this.#doubtEnd)
+      for (const [job, outcome] of this.#doubtful.splice(0)) this.#conclude(job, outcome);
     this.#advanceSuspect();
     if (now > this.#interruptAt) this.interrupt();
   }
@@ -408,7 +482,11 @@ export class Worker {
   #conclude(job: HeldJob, outcome: Outcome): void {
     if (job.isCancelled && outcome.route === "nack") return this.#settle(job, RELEASE);
     if (!outcome.isExcusable || this.isSignalled === undefined) return this.#settle(job, outcome);
-    if (this.isSignalled) return this.#settle(job, { ...RELEASE, log: "has failed, but keeps its attempt, because a signal has stopped its programs" });
+    if (this.isSignalled)
+      return this.#settle(job, {
+        ...RELEASE,
+        log: "has failed, but keeps its attempt, because a signal has stopped its programs",
+      });
     const now = performance.now();
     if (now > this.#doubtEnd + SIGNAL_PAUSE_MS) this.#doubtEnd = now + SIGNAL_MS;
     if (now < this.#doubtEnd) this.#doubtful.push([job, outcome]);
@@ -431,7 +509,9 @@ export class Worker {
     const wanted = capacity + this.ahead;
     const unfinished = this.#taken.size + this.waiting.length;
     const room = wanted - unfinished - this.#requested;
-    return room > Math.min(this.ahead / 2, LEASES_MAX - 1) && this.#held.size - unfinished <= wanted ? Math.min(room, LEASES_MAX) : 0;
+    return room > Math.min(this.ahead / 2, LEASES_MAX - 1) && this.#held.size - unfinished <= wanted
+      ? Math.min(room, LEASES_MAX)
+      : 0;
   }
 
   /**
@@ -442,7 +522,10 @@ export class Worker {
     if (performance.now() > (this.waiting.at(0)?.received ?? Infinity) + 2 * this.#aheadMs) return 0;
     const room = this.#room();
     if (room === 0 || !this.#limited.has(source)) return room;
-    return Math.max(0, Math.min(room, this.runner.capacity - [...this.#held].filter((job) => job.source === source).length));
+    return Math.max(
+      0,
+      Math.min(room, this.runner.capacity - [...this.#held].filter((job) => job.source === source).length),
+    );
   }
 
   /** Whether the jobs of a round trip need several requests. These can overtake each other. */
@@ -456,13 +539,21 @@ export class Worker {
 
   async #serve(keeper: Keeper, source: Source): Promise<void> {
     if (!source.callbacks) return this.#receive(keeper, source);
-    const reader = new LetterReader(this.address, source, { ...this.options, signal: this.#stopper.signal, warn: (text) => this.#warn(text) });
+    const reader = new LetterReader(this.address, source, {
+      ...this.options,
+      signal: this.#stopper.signal,
+      warn: (text) => this.#warn(text),
+    });
     await reader.begin(() => (this.outage = undefined));
     await Promise.all([reader.run().catch(this.abort), this.#receive(keeper, source)]);
   }
 
   async #receive(keeper: Keeper, source: Source): Promise<void> {
-    const request = { max_attempts: source.attempts, consumer_id: `${hostname().slice(0, 64)}:${process.pid}`, ...source.limits };
+    const request = {
+      max_attempts: source.attempts,
+      consumer_id: `${hostname().slice(0, 64)}:${process.pid}`,
+      ...source.limits,
+    };
     const further: Promise<void>[] = [];
     let [failures, hadSuspect, hasBacklog] = [0, false, false];
     const receiveOnce = async (count: number, isFurther: boolean) => {
@@ -471,7 +562,11 @@ export class Worker {
       try {
         const begin = performance.now();
         const isBrief = isFurther || this.#isCutOff || (this.isWatched && this.outage); // a long poll would not show that the cluster is back
-        const reply: Received = await keeper.receive(source.path, { ...request, max_messages: count, ...(isBrief && { wait_ms: 0 }) });
+        const reply: Received = await keeper.receive(source.path, {
+          ...request,
+          max_messages: count,
+          ...(isBrief && { wait_ms: 0 }),
+        });
         // Only a full response to a request for several jobs is unlikely to have waited for them.
         hasBacklog = count > 1 && reply.messages.length === count;
         if (hasBacklog) this.#aheadMs = Math.min(WAITING_MS / 2, Math.max(AHEAD_MS, 2 * (performance.now() - begin)));
@@ -516,7 +611,10 @@ export class Worker {
     this.#lastCrash = job.received;
     // A job rarely ends more than its own child, so it is isolated only before its attempts run out.
     if (attempts) return attempt >= Math.min(attempts, SPARE_ATTEMPTS + 1) && attempt <= attempts;
-    return this.#ranAlone < Math.max(ALONE_JOBS, 2 * this.runner.capacity) || attempt >= Math.min(job.source.attempts ?? 3, SPARE_ATTEMPTS + 1);
+    return (
+      this.#ranAlone < Math.max(ALONE_JOBS, 2 * this.runner.capacity) ||
+      attempt >= Math.min(job.source.attempts ?? 3, SPARE_ATTEMPTS + 1)
+    );
   }
 
   #warnOfOtherApp({ name, app, taskAttempts }: Source, { headers }: Message): void {
@@ -524,8 +622,10 @@ export class Worker {
     if (typeof other !== "string" || other === app || !taskAttempts || !(SCHEDULE_HEADER in headers)) return;
     if (this.#otherApps.has(other) || this.#otherApps.size === OTHER_APPS_MAX) return;
     this.#otherApps.add(other);
-    this.options.log(`This worker of ${app ? `App "${app}"` : "an App without a name"} has received a job from a schedule of App ${encode(other.slice(0, 64))}, ` +
-      `because both use queue ${name}. Give each its own queue, with new App({ queue: NAME })`);
+    this.options.log(
+      `This worker of ${app ? `App "${app}"` : "an App without a name"} has received a job from a schedule of App ${encode(other.slice(0, 64))}, ` +
+        `because both use queue ${name}. Give each its own queue, with new App({ queue: NAME })`,
+    );
   }
 
   #accept(source: Source, { messages, paused, warning, limited }: Received): void {
@@ -549,7 +649,12 @@ export class Worker {
   #advanceSuspect(): void {
     const suspect = this.#suspect;
     if (suspect && !this.#held.has(suspect.job)) this.#suspect = undefined;
-    if (!suspect?.isParked || this.#polls > 0 || (this.#held.size > 1 && performance.now() < suspect.job.received + PARKED_MS)) return;
+    if (
+      !suspect?.isParked ||
+      this.#polls > 0 ||
+      (this.#held.size > 1 && performance.now() < suspect.job.received + PARKED_MS)
+    )
+      return;
     suspect.isParked = false;
     if (suspect.job.isLost) return this.#settle(suspect.job, RELEASE);
     this.#notice("Some jobs run alone", "their last worker has died");
@@ -571,45 +676,75 @@ export class Worker {
   }
 
   async #post(keeper: Keeper, jobs: HeldJob[]): Promise<void> {
-    const [{ source, outcome: { route, fields = "", followUps, isDeclined } }] = jobs;
+    const [
+      {
+        source,
+        outcome: { route, fields = "", followUps, isDeclined },
+      },
+    ] = jobs;
     const headers: Record<string, string> = isDeclined ? { "Drmq-Decline": "1" } : {};
     if (route === "nack" && source.taskAttempts) headers["Drmq-No-Breaker"] = "1"; // one task's failures must not pause the others
-    const list = (name: string, field: "result" | "followUps") => `,"${name}":[${jobs.map((job) => job.outcome[field] ?? "null").join()}]`;
-    const lists = (jobs.some((job) => job.outcome.result) ? list("results", "result") : "") + (followUps ? list("follow_ups", "followUps") : "");
+    const list = (name: string, field: "result" | "followUps") =>
+      `,"${name}":[${jobs.map((job) => job.outcome[field] ?? "null").join()}]`;
+    const lists =
+      (jobs.some((job) => job.outcome.result) ? list("results", "result") : "") +
+      (followUps ? list("follow_ups", "followUps") : "");
     const end = endOf(jobs[0].outcome);
     const runs = end ? runsField(jobs) : "";
-    const post = (more: string) => keeper.settle(source.path, route, jobs.map((job) => job.message.lease), fields + lists + more, headers);
-    const stale = new Set(await post(runs).catch(async (error: unknown) => {
-      if (!runs || !(error instanceof GatewayError && error.status === 413)) throw error;
-      const leases = await post("");
-      if (!this.#hasLostRuns) this.options.log(`The history lacks the tasks and times of some jobs: ${error.message}`);
-      this.#hasLostRuns = true;
-      return leases;
-    }));
+    const post = (more: string) =>
+      keeper.settle(
+        source.path,
+        route,
+        jobs.map((job) => job.message.lease),
+        fields + lists + more,
+        headers,
+      );
+    const stale = new Set(
+      await post(runs).catch(async (error: unknown) => {
+        if (!runs || !(error instanceof GatewayError && error.status === 413)) throw error;
+        const leases = await post("");
+        if (!this.#hasLostRuns)
+          this.options.log(`The history lacks the tasks and times of some jobs: ${error.message}`);
+        this.#hasLostRuns = true;
+        return leases;
+      }),
+    );
     const late = jobs.filter((job) => stale.has(job.message.lease));
     if (end) this.ends[end] += jobs.length - late.length;
     for (const job of end && this.logsJobs ? jobs : [])
       if (!stale.has(job.message.lease)) this.options.log(`Job ${job} ${end} after ${(job.ms / 1000).toFixed(3)} s`);
-    if (late.length > 0 && route !== "release") this.options.log(`The leases of these jobs ended too early: ${late.join(", ")}`);
+    if (late.length > 0 && route !== "release")
+      this.options.log(`The leases of these jobs ended too early: ${late.join(", ")}`);
   }
 
   async #report(keeper: Keeper): Promise<void> {
-    for (const further: Promise<void>[] = []; ; ) {
+    for (const further: Promise<void>[] = []; ;) {
       await this.#hasOutcomes.until(() => this.#outcomes.size > 0 || (!this.#isReceiving && this.#held.size === 0));
       if (this.#outcomes.size === 0) return;
       const [[key, rest]] = this.#outcomes;
-      const jobs = takeBatch(rest, RESULT_BYTES_MAX, ({ outcome }) => (outcome.result ?? "") + (outcome.followUps ?? ""));
+      const jobs = takeBatch(
+        rest,
+        RESULT_BYTES_MAX,
+        ({ outcome }) => (outcome.result ?? "") + (outcome.followUps ?? ""),
+      );
       this.#outcomes.delete(key);
       if (rest.length > 0) this.#outcomes.set(key, rest);
       const report = this.#deliver(keeper, jobs);
       const mayOverlap = jobs.length === LEASES_MAX && !jobs[0].outcome.followUps; // those must stay in order
-      await (mayOverlap && this.#isDistant() && this.#reportFailures === 0 ? this.#startBeside(further, report) : report);
+      await (mayOverlap && this.#isDistant() && this.#reportFailures === 0
+        ? this.#startBeside(further, report)
+        : report);
     }
   }
 
   async #deliver(keeper: Keeper, jobs: HeldJob[]): Promise<void> {
     const { log, lease } = this.options;
-    const [{ source, outcome: { route, result, followUps } }] = jobs;
+    const [
+      {
+        source,
+        outcome: { route, result, followUps },
+      },
+    ] = jobs;
     try {
       await this.#post(keeper, jobs);
       [this.#reportFailures, this.#giveUp] = [0, Infinity];
@@ -625,11 +760,18 @@ export class Worker {
       if ((result || followUps) && !isRetriable(error)) {
         // Nothing was stored, and the fault may lie with only one of the jobs.
         if (jobs.length > 1) for (const job of jobs) this.#settle(job, job.outcome, true);
-        else this.#settle(jobs[0], failure(jobs[0].policy ?? {}, jobs[0].message, `Cannot store the result or the further jobs: ${error}`));
+        else
+          this.#settle(
+            jobs[0],
+            failure(jobs[0].policy ?? {}, jobs[0].message, `Cannot store the result or the further jobs: ${error}`),
+          );
         return;
       }
       log(`Cannot ${route} ${jobs.length} jobs, so they will run again: ${error}`);
-      keeper.drop(source.path, jobs.map((job) => job.message.lease));
+      keeper.drop(
+        source.path,
+        jobs.map((job) => job.message.lease),
+      );
       this.abort(error);
     }
     for (const job of jobs) this.#held.delete(job);
