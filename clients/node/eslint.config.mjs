@@ -2,4 +2,6 @@
 import js from "@eslint/js";
 import typescript from "typescript-eslint";
 
-export default typescript.config(js.configs.recommended, typescript.configs.strict, { rules: { eqeqeq: "error" } });
+export default typescript.config(js.configs.recommended, typescript.configs.strict, {
+  rules: { eqeqeq: "error", curly: ["error", "multi-line"] },
+});

@@ -32,11 +32,16 @@ export type Service = Performer & { manifest: Manifest; hooks: ProcessHooks; out
 export interface AppOptions extends QueueOptions {
   /** Marks the schedules of its tasks. Each App in a cluster needs its own. */
   name?: string;
-  /** The default queue of its tasks. Each App in a cluster needs its own, or they run each other's jobs. The default is "tasks". */
+  /**
+   * The default queue of its tasks. Each App in a cluster needs its own, or they run each other's jobs. The default is
+   * "tasks".
+   */
   queue?: string;
   /** Workers serve these queues for all tasks, which select one with `options({ queue })`. */
   queues?: readonly string[];
-  /** Stores each id as TASK:ID, so that different tasks can use the same one. Pass false to share ids without a warning. */
+  /**
+   * Stores each id as TASK:ID, so that different tasks can use the same one. Pass false to share ids without a warning.
+   */
   idsPerTask?: boolean;
   /** A Pool of pg for the database whose table drmq_outbox the workers forward. */
   outbox?: OutboxPool;
@@ -50,12 +55,17 @@ export interface DeclareOptions extends Pick<SendOptions, "priority" | "keepResu
   expires?: Duration;
 }
 
-/** By default a task has 35 attempts, a back-off from 2 s to 1 h, and a time limit of 30 minutes. With `cron` or `every`, workers declare a schedule for it. */
+/**
+ * By default a task has 35 attempts, a back-off from 2 s to 1 h, and a time limit of 30 minutes. With `cron` or
+ * `every`, workers declare a schedule for it.
+ */
 export interface TaskOptions
   extends DeclareOptions, RetryOptions, Pick<ScheduleOptions, "cron" | "zone" | "every" | "noOverlap"> {
   /** The job becomes a dead letter after this many failures. The default is 35. */
   attempts?: number;
-  /** This task gets a DeadJob at least once for each job that becomes a dead letter, also after a timeout or a crash. */
+  /**
+   * This task gets a DeadJob at least once for each job that becomes a dead letter, also after a timeout or a crash.
+   */
   onDead?: DeadCallback;
   /** After this time, which must be shorter than `timeout`, the job's signal is aborted with SoftTimeout. */
   softTimeout?: Duration | null;
@@ -73,9 +83,11 @@ export function currentJob(): TaskJob {
 }
 
 export function selectSources(sources: Source[], names = sources.map((source) => source.name)): Source[] {
-  for (const name of names)
-    if (!sources.some((source) => source.name === name))
+  for (const name of names) {
+    if (!sources.some((source) => source.name === name)) {
       throw new DrmqError(`No task of the App has the queue "${name}"`);
+    }
+  }
   if (names.length === 0) throw new DrmqError("There are no tasks to run");
   return sources.filter((source) => names.includes(source.name));
 }
@@ -108,8 +120,9 @@ export class App {
 
   constructor({ idsPerTask, outbox, name, queue = "tasks", queues = [], ...options }: AppOptions = {}) {
     if (outbox !== undefined && !("idleCount" in Object(outbox))) throw new TypeError("outbox must be a Pool of pg");
-    if (!Array.isArray(queues) || !queues.every((queue) => typeof queue === "string" && isQueueName(queue)))
+    if (!Array.isArray(queues) || !queues.every((queue) => typeof queue === "string" && isQueueName(queue))) {
       throw new TypeError("queues must be a list of names of queues");
+    }
     if (typeof queue !== "string" || !isQueueName(queue)) throw new TypeError(`${NAME_RULE}, unlike ${encode(queue)}`);
     this.#queue = queue;
     this.#sharedQueues = [...queues];
@@ -119,7 +132,10 @@ export class App {
     this.#client = new Client(options, true);
   }
 
-  /** Defines a task. Its name is stored in its jobs, so keep it when you rename the function. The handler cannot be a generator function, and gets no `done` callback. */
+  /**
+   * Defines a task. Its name is stored in its jobs, so keep it when you rename the function. The handler cannot be a
+   * generator function, and gets no `done` callback.
+   */
   task<Args extends unknown[], Result>(
     name: string,
     handler: (...args: Args) => Result,
@@ -146,8 +162,9 @@ export class App {
     }: TaskOptions = options;
     const task = this.declare(name, sending);
     if (typeof handler !== "function") throw new TypeError("The handler must be a function");
-    if (!Number.isInteger(attempts) || attempts < 1 || attempts >= 2 ** 32)
+    if (!Number.isInteger(attempts) || attempts < 1 || attempts >= 2 ** 32) {
       throw new RangeError("attempts must be a whole number from 1");
+    }
     if (this.#tasks.has(name)) throw new DrmqError(`The App already has a task "${name}"`);
     if (onDead !== undefined) this.#onDead.set(name, onDead);
     const { priority, keepResult, expires } = sending;
@@ -168,8 +185,9 @@ export class App {
   ): Task<Args, Result> {
     if (typeof name !== "string" || !name) throw new TypeError("A task needs a name");
     this.#client.message({ ...options, data: null }); // so that a wrong option fails now
-    for (const one of this.#queuesOf(queue))
+    for (const one of this.#queuesOf(queue)) {
       this.#queues.set(one, (this.#queues.get(one) ?? new Set<string>()).add(name));
+    }
     const performer = () => (this.#tasks.has(name) ? this.#performer : undefined);
     return new Task(
       {
@@ -220,7 +238,9 @@ export class App {
     this.#after.unshift(hook);
   }
 
-  /** The hook surrounds each attempt, for example with a transaction, a lock or a context. The first is the outermost. */
+  /**
+   * The hook surrounds each attempt, for example with a transaction, a lock or a context. The first is the outermost.
+   */
   aroundJob(hook: AroundJob): void {
     this.#around.push(hook);
   }
@@ -253,9 +273,11 @@ export class App {
   /** Runs the tasks in this process, as `Queue.work` does. Unlike drmq-tasks-node, it cannot end a task that hangs. */
   async work({ queues, ...options }: WorkerOptions & { queues?: string[] } = {}): Promise<void> {
     const service = this[SERVICE]();
-    const [sources, ended] = [selectSources(service.manifest.sources, queues), new AbortController()];
+    const sources = selectSources(service.manifest.sources, queues);
+    const ended = new AbortController();
     const log = options.log ?? ((text: string) => console.error(`drmq: ${printable(text)}`));
-    if (service.hooks.onStart.length > 0) await service.hooks.start(); // otherwise the worker handles signals from this call on
+    // Otherwise the worker handles signals from this call on.
+    if (service.hooks.onStart.length > 0) await service.hooks.start();
     const onRecovery = declareSchedules(this.#schedules, service.manifest.address, sources, ended.signal, log);
     const forwarding = this.#outbox && new Forwarder(this.#outbox, this.#client, log).run(ended.signal);
     try {
@@ -276,18 +298,22 @@ export class App {
   /** @internal */
   [SERVICE](): Service {
     const attempts = new Map<string, number>();
-    for (const { queue, policy } of this.#tasks.values())
-      for (const name of this.#queuesOf(queue))
+    for (const { queue, policy } of this.#tasks.values()) {
+      for (const name of this.#queuesOf(queue)) {
         attempts.set(name, Math.max(attempts.get(name) ?? ATTEMPTS, policy.attempts ?? 0));
+      }
+    }
     const fewest = (queue: string) =>
       Math.min(
         ...[...this.#tasks.values()]
           .filter((task) => this.#queuesOf(task.queue).includes(queue))
           .map((task) => task.policy.attempts ?? ATTEMPTS),
       );
-    for (const name of this.#limits.keys())
-      if (!attempts.has(name))
+    for (const name of this.#limits.keys()) {
+      if (!attempts.has(name)) {
         process.emitWarning(`This worker ignores the limits of queue ${name}, because no task uses that queue`);
+      }
+    }
     for (const name of attempts.keys()) this.#client.served.add(name);
     const callbacks = this.#onDead.callbacks([...this.#tasks.keys(), STARTER]);
     const manifest: Manifest = {
@@ -325,7 +351,8 @@ export class App {
     if (this.#idsPerTask !== undefined || second === undefined) return;
     this.#idsPerTask = false;
     process.emitWarning(
-      `The tasks of queue ${queue}, such as ${first} and ${second}, share their ids, so a job is dropped if another task has used its id. ` +
+      `The tasks of queue ${queue}, such as ${first} and ${second}, ` +
+        "share their ids, so a job is dropped if another task has used its id. " +
         "To keep them apart, use new App({ idsPerTask: true }). To share them without this warning, pass false",
     );
   };
@@ -343,8 +370,9 @@ export class App {
   async #perform(job: RunningJob): Promise<Outcome> {
     const complaints: string[] = [];
     const runAfter = async (error: unknown) => {
-      for (const hook of this.#after)
+      for (const hook of this.#after) {
         await Promise.try(hook, job, error).catch((cause: unknown) => complaints.push(inspect(cause)));
+      }
     };
     const outcome = await job.run(
       () => {
@@ -370,8 +398,9 @@ export class App {
       },
       (value) => this.#codec.encode(value),
     );
-    for (const complaint of complaints)
+    for (const complaint of complaints) {
       outcome.log = `${outcome.log ?? "has succeeded"}\nA hook failed after it: ${complaint}`;
+    }
     return outcome;
   }
 
@@ -385,15 +414,17 @@ export class App {
       typeof kwargs !== "object" ||
       !kwargs ||
       Array.isArray(kwargs)
-    )
+    ) {
       throw new PermanentFailure('The job is not of the form {"task": NAME, "args": [...]}');
+    }
     const start = (key: string, text: string) =>
       runStarter(this.#client, job.queue, new Set(this.#queues.keys()), key, text);
     const task = name === STARTER ? { run: start as TaskHandler, policy: DEFAULT_POLICY } : this.#tasks.get(name);
     if (!task) throw new UnknownTask(`This worker has no task ${JSON.stringify(name)}`);
     Object.assign(job, { task: name, policy: task.policy });
-    if ((job.message.attempt ?? 0) > (task.policy.attempts ?? Infinity))
+    if ((job.message.attempt ?? 0) > (task.policy.attempts ?? Infinity)) {
       throw new PermanentFailure("The job has no attempts left, because its last worker has died");
+    }
     const decode = (value: unknown, i: number) =>
       Array.isArray(omitted) && omitted.includes(i) ? undefined : this.#codec.decode(value);
     const values = (Object.keys(kwargs).length > 0 ? [...args, kwargs] : args).map(decode);

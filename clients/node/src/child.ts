@@ -15,9 +15,10 @@ import { type ChildOptions, type Order, type Report, clock, readLines } from "./
 import { AHEAD_MS } from "./worker/worker.js";
 import { SERVICE, type Service, findApp, runningJobs } from "./app.js";
 
+const FAMILY = JSON.stringify(join(__dirname, "worker/family.js"));
 // In a thread, because a handler may never return to the event loop.
 const WATCH_PARENT = `const { workerData: parent } = require("node:worker_threads");
-  setInterval(() => process.ppid === parent || require(${JSON.stringify(join(__dirname, "worker/family.js"))}).killFamily(process.pid), 200);`;
+  setInterval(() => process.ppid === parent || require(${FAMILY}).killFamily(process.pid), 200);`;
 
 const [settings, parent] = process.argv.splice(2);
 const { file, concurrency, maxMemory }: ChildOptions = JSON.parse(settings);
@@ -111,9 +112,9 @@ async function main(): Promise<void> {
   const orders = new Socket({ fd: 3, writable: false });
   readLines<Order>(orders, (lines) => {
     for (const order of lines) {
-      if ("jobs" in order)
+      if ("jobs" in order) {
         for (const [ticket, queue, message, startBy] of order.jobs) queued.push({ ticket, queue, message, startBy });
-      else if ("exit" in order) isExiting = true;
+      } else if ("exit" in order) isExiting = true;
       else if ("stop" in order && clock() > (order.readBy ?? Infinity)) {
         report(["held up", order.stop]);
         flush();

@@ -41,8 +41,9 @@ const log = (message: string) =>
   console.error(`${new Date().toISOString().replace("T", " ")} drmq-tasks-node: ${printable(message)}`);
 
 function count(name: string, text: string, low = 1): number {
-  if (!/^\d{1,9}$/.test(text) || Number(text) < low)
+  if (!/^\d{1,9}$/.test(text) || Number(text) < low) {
     throw new RangeError(`--${name} must be a whole number from ${low}, not "${text}"`);
+  }
   return Number(text);
 }
 
@@ -54,8 +55,9 @@ function bytes(text: string): number {
 
 function address(text: string): { host?: string; port: number } {
   const match = /^(?:(?:\[([\w:.]+)\]|([\w.-]*)):)?(\d{1,5})$/.exec(text);
-  if (!match || Number(match[3]) > 65535)
+  if (!match || Number(match[3]) > 65535) {
     throw new RangeError(`--health must be a port or an address such as 127.0.0.1:8081, not "${text}"`);
+  }
   return { host: match[1] || match[2] || undefined, port: Number(match[3]) };
 }
 
@@ -80,11 +82,13 @@ function parse() {
     },
   });
   if (values.help) return undefined;
-  if (values["prune-schedules"] && (values.queues ?? values.outbox) !== undefined)
+  if (values["prune-schedules"] && (values.queues ?? values.outbox) !== undefined) {
     throw new TypeError("--prune-schedules applies to the whole App, and takes neither --queues nor --outbox");
+  }
   const health = values.health === undefined ? undefined : address(values.health);
-  if (values.outbox !== undefined && positionals.length > 0)
+  if (values.outbox !== undefined && positionals.length > 0) {
     return { ...parseOrder(resolve(positionals[0]), values.outbox, positionals.slice(1)), health };
+  }
   if (positionals.length !== 1) throw new TypeError("Name one file that exports an App");
   return {
     file: resolve(positionals[0]),
@@ -118,15 +122,17 @@ async function supervise({
   let outboxProblem: string | undefined;
   const onSignal = () => {
     if (stop.signal.aborted) return worker?.interrupt();
-    if (worker) worker.isSignalled = true;
+    if (worker) worker.stopSignal = "received";
     stop.abort();
     log(`Stopping. Running jobs have ${stopTimeout / 1000} s to finish, unless a second signal comes`);
   };
   process.on("SIGTERM", onSignal).on("SIGINT", onSignal).on("SIGHUP", onSignal);
-  const state = (): State => ({
-    problem: stop.signal.aborted || worker?.isStopping ? STOPPING : worker ? (worker.outage ?? outboxProblem) : LOADING,
-    activity: `${worker ? pool.running : 0} running, ${worker?.ends.succeeded ?? 0} succeeded, ${worker?.ends.failed ?? 0} failed`,
-  });
+  const state = (): State => {
+    const { succeeded = 0, failed = 0 } = worker?.ends ?? {};
+    const activity = `${worker ? pool.running : 0} running, ${succeeded} succeeded, ${failed} failed`;
+    if (stop.signal.aborted || worker?.isStopping) return { problem: STOPPING, activity };
+    return { problem: worker ? (worker.outage ?? outboxProblem) : LOADING, activity };
+  };
   const isWatched = !!(health || process.env.NOTIFY_SOCKET);
   if (health) await answerProbes(health, state, log);
   void notifySystemd(state, log);
@@ -137,15 +143,20 @@ async function supervise({
     const manifest = await Promise.race([pool.loaded, stopped]).finally(() => clearInterval(timer));
     if (!manifest) return;
     const sources = selectSources(manifest.sources, options.queues);
-    log(
-      `Running the tasks of ${sources.map((source) => source.name).join(", ")} in ${options.processes} ${options.processes === 1 ? "process" : "processes"}`,
-    );
+    const names = sources.map((source) => source.name).join(", ");
+    log(`Running the tasks of ${names} in ${options.processes} ${options.processes === 1 ? "process" : "processes"}`);
     worker = new Worker(manifest.address, sources, pool, { lease, stopTimeout, prefetch, signal: stop.signal, log });
     const onRecovery = declareSchedules(manifest.schedules, manifest.address, sources, stop.signal, log);
-    Object.assign(worker, { isSignalled: false, isWatched, logsJobs, onRecovery });
+    worker.stopSignal = "absent";
+    worker.isWatched = isWatched;
+    worker.logsJobs = logsJobs;
+    worker.onRecovery = onRecovery;
     const forwarding =
       manifest.hasOutbox && superviseForwarder(options.file, stop.signal, log, (problem) => (outboxProblem = problem));
-    await worker.run().finally(() => (stop.abort(), forwarding));
+    await worker.run().finally(() => {
+      stop.abort();
+      return forwarding;
+    });
   } finally {
     await pool.close();
   }
@@ -153,8 +164,9 @@ async function supervise({
 
 async function pruneSchedules(file: string): Promise<number> {
   const service = findApp(await import(pathToFileURL(file).href))?.[SERVICE]();
-  if (!service?.manifest.schedules.app)
+  if (!service?.manifest.schedules.app) {
     throw new DrmqError(`${file} exports no App with a name, which marks its schedules`);
+  }
   selectSources(service.manifest.sources); // this fails if the tasks have not been imported
   return (await reconcile(service.manifest.schedules, service.client, true, log)).length > 0 ? 1 : 0;
 }
@@ -169,12 +181,22 @@ async function main(): Promise<number> {
     return 2;
   }
   // The application's pool would keep the process running.
-  if (options && "verb" in options)
-    process.exit(await runOrder(options, log).catch((error: unknown) => (log(withoutSecrets(`${error}`)), 1)));
-  if (options?.prunes)
+  if (options && "verb" in options) {
     process.exit(
-      await pruneSchedules(options.file).catch((error: unknown) => (log(`Cannot prune the schedules: ${error}`), 1)),
+      await runOrder(options, log).catch((error: unknown) => {
+        log(withoutSecrets(`${error}`));
+        return 1;
+      }),
     );
+  }
+  if (options?.prunes) {
+    process.exit(
+      await pruneSchedules(options.file).catch((error: unknown) => {
+        log(`Cannot prune the schedules: ${error}`);
+        return 1;
+      }),
+    );
+  }
   try {
     if (options) await supervise(options);
     else console.log(HELP);

@@ -21,8 +21,9 @@ export type OutboxOrder = { file: string; verb: string; rows: string[]; health?:
 export function parseOrder(file: string, verb: string, rows: string[]): OutboxOrder {
   const isValid =
     verb === "retry" || (rows.length > 0 ? verb === "drop" : ["create", "list", "forward"].includes(verb));
-  if (!isValid || !rows.every((row) => /^\d+$/.test(row)))
+  if (!isValid || !rows.every((row) => /^\d+$/.test(row))) {
     throw new TypeError("--outbox takes create, list, forward, retry [ROW...] or drop ROW...");
+  }
   return { file, verb, rows };
 }
 
@@ -101,7 +102,10 @@ function tellWorker(forwarder: Forwarder): void {
 /** Returns the exit status. */
 export async function runOrder(order: OutboxOrder, log: Log): Promise<number> {
   const stop = new AbortController();
-  const onStop = () => (stop.abort(), setTimeout(() => process.exit(0), CLAIM_MS));
+  const onStop = () => {
+    stop.abort();
+    setTimeout(() => process.exit(0), CLAIM_MS);
+  };
   let forwarder: Forwarder | undefined;
   if (order.verb === "forward") {
     process.on("SIGTERM", onStop).on("SIGINT", onStop).on("disconnect", onStop);
@@ -147,12 +151,16 @@ export async function superviseForwarder(
       "message",
       (message) => "outboxProblem" in Object(message) && child.connected && report(Object(message).outboxProblem),
     );
-    const end = () => (child.kill(), setTimeout(() => child.kill("SIGKILL"), CLAIM_MS).unref());
+    const end = () => {
+      child.kill();
+      setTimeout(() => child.kill("SIGKILL"), CLAIM_MS).unref();
+    };
     signal.addEventListener("abort", end);
     const [status, name] = await once(child, "exit").catch((error: unknown) => [error]);
     signal.removeEventListener("abort", end);
     report("Its process has ended");
-    if (await sleep(1000, true, { signal }).catch(() => false))
+    if (await sleep(1000, true, { signal }).catch(() => false)) {
       log(`The forwarder of the outbox has ended with ${name ?? status}, and is replaced`);
+    }
   }
 }

@@ -11,7 +11,10 @@ import { traced } from "./jobs/trace.js";
 import { workHere } from "./worker/local.js";
 import type { WorkerOptions } from "./worker/worker.js";
 
-/** A function that runs a job. If it throws, the attempt fails. It cannot be a generator function, and gets no `done` callback. */
+/**
+ * A function that runs a job. If it throws, the attempt fails. It cannot be a generator function, and gets no `done`
+ * callback.
+ */
 export type Handler<Data, Result> = (job: Job<Data>) => Result | Promise<Result>;
 
 /** The options of `Queue.work`. */
@@ -66,8 +69,9 @@ export class Queue<Data = unknown, Result = unknown> {
 
   /** Adds a schedule to this queue, or changes the one with this name. It is safe to repeat the call. */
   async schedule(name: string, data: Data, options: ScheduleOptions): Promise<void> {
-    for (const option of ["id", "untilFinished", "replace", "maxWait", "delay", "startAt"])
+    for (const option of ["id", "untilFinished", "replace", "maxWait", "delay", "startAt"]) {
       if (Object(options)[option]) throw new TypeError(`A schedule takes no option "${option}"`);
+    }
     return this.#client.schedule(this.name, name, data, options);
   }
 
@@ -91,7 +95,10 @@ export class Queue<Data = unknown, Result = unknown> {
     return ping(this.#client);
   }
 
-  /** Runs the handler for each job. It resolves after SIGTERM, SIGINT or `options.signal`, once the running jobs are finished. */
+  /**
+   * Runs the handler for each job. It resolves after SIGTERM, SIGINT or `options.signal`, once the running jobs are
+   * finished.
+   */
   async work(
     handler: Handler<Data, Result>,
     { attempts, backoff, delays, timeout, ...options }: WorkOptions = {},

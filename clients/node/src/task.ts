@@ -64,7 +64,10 @@ export interface BatchOptions {
   then?: Callback;
   /** This task is sent instead, when all jobs have ended and some have failed. */
   onFailure?: Callback;
-  /** How long the results are stored, which must be longer than the batch takes. The default is 7 days, or a longer keepResult. */
+  /**
+   * How long the results are stored, which must be longer than the batch takes. The default is 7 days, or a longer
+   * keepResult.
+   */
   keep?: Duration;
 }
 
@@ -84,16 +87,19 @@ export class Task<Args extends unknown[], Result> {
     options: TaskSendOptions,
     bound: unknown[] = [],
   ) {
-    [this.#owner, this.#options, this.#bound] = [owner, options, bound];
+    this.#owner = owner;
+    this.#options = options;
+    this.#bound = bound;
   }
 
   /** Returns the task with other options for sending, as in `welcome.options({ delay: "1h" }).send(42)`. */
   options(given: TaskSendOptions): Task<Args, Result> {
     const { queue = this.queue, ...options } = given;
-    if (!this.#owner.queues.includes(queue))
+    if (!this.#owner.queues.includes(queue)) {
       throw new TypeError(
         `Queue ${encode(queue)} is not declared for task ${this.name}. Add it to new App({ queues })`,
       );
+    }
     const headers = { ...this.#options.headers, ...options.headers };
     return new Task(this.#owner, this.name, queue, { ...this.#options, ...options, headers }, this.#bound);
   }
@@ -103,7 +109,10 @@ export class Task<Args extends unknown[], Result> {
     return new Task(this.#owner, this.name, this.queue, this.#options, [...rest, ...this.#bound]);
   }
 
-  /** Runs the handler directly. During a capture, it runs as a job, and its arguments and a kept result pass through JSON. */
+  /**
+   * Runs the handler directly. During a capture, it runs as a job, and its arguments and a kept result pass through
+   * JSON.
+   */
   async call(...args: Args): Promise<Result> {
     return (await this.#owner.call(
       this.name,
@@ -124,8 +133,9 @@ export class Task<Args extends unknown[], Result> {
     if (this.#options.id !== undefined && calls.length > 1) throw new TypeError("Several jobs cannot have the same id");
     const { connection, untilFinished, replace } = this.#options;
     if (connection !== undefined) {
-      if (!outbox)
+      if (!outbox) {
         throw new TypeError("No worker would forward this job. Pass the connection's pool to new App({ outbox })");
+      }
       const messages = () => calls.map((args) => client.message(this.#job(args, true), undefined, true));
       const ids = await traced(this.name, this.queue, undefined, async () =>
         insertRows(connection, outbox, this.queue, messages(), untilFinished),
@@ -153,10 +163,12 @@ export class Task<Args extends unknown[], Result> {
       this.#id !== undefined &&
       sent[0]?.duplicate &&
       (await otherTask(client, this.queue, sent[0].id, this.name).catch(() => undefined));
-    if (other)
+    if (other) {
       process.emitWarning(
-        `Task ${this.name} was not sent, because task ${other} has used the id "${this.#id}". To keep them apart, use new App({ idsPerTask: true })`,
+        `Task ${this.name} was not sent, because task ${other} has used the id "${this.#id}". ` +
+          "To keep them apart, use new App({ idsPerTask: true })",
       );
+    }
     return sent.map((one) => sentJob(client, this.queue, one, this.#decode, one.duplicate ? this.name : undefined));
   }
 
@@ -245,15 +257,17 @@ export class Task<Args extends unknown[], Result> {
     if (this.#options.connection !== undefined) throw new TypeError(NO_CONNECTION);
     const { key, priority, expires, keepResult, headers, ...others } = this.#options as ScheduleOptions;
     const ignored = Object.entries(others).flatMap(([option, value]) => (value ? [option] : []));
-    if (ignored.length > 0)
+    if (ignored.length > 0) {
       process.emitWarning(`Schedule ${name} ignores these options of task ${this.name}: ${ignored.join(", ")}`);
+    }
     const declare = (more: ScheduleOptions) =>
       this.#owner.client.schedule(this.queue, name, this.#data(args), { key, priority, expires, ...more, ...options });
     await declare({ keepResult, headers }).catch(async (error: unknown) => {
       if (!(error instanceof GatewayError) || error.status !== 403 || !(keepResult || headers)) throw error;
       await declare({}); // another user may have declared the same schedule with version 0.7, which left these out
       process.emitWarning(
-        `Schedule ${name} gets the keepResult and headers of task ${this.name} only when its owner declares it. ${error.message}`,
+        `Schedule ${name} gets the keepResult and headers of task ${this.name} only when its owner declares it. ` +
+          `${error.message}`,
       );
     });
   }
@@ -267,8 +281,9 @@ export class Task<Args extends unknown[], Result> {
   [TEMPLATE](): Template {
     const { connection, ...options } = this.#options;
     if (connection !== undefined) throw new TypeError(NO_CONNECTION);
-    if (options.id !== undefined)
+    if (options.id !== undefined) {
       throw new TypeError("An onDead callback cannot have an id, because it is sent for many jobs");
+    }
     return { ...this.#owner.client.message({ ...options, data: this.#data([null]) }, {}), topic: this.queue };
   }
 
@@ -306,12 +321,14 @@ export class Task<Args extends unknown[], Result> {
   }
 
   #items(items: Iterable<unknown>): NewMessage[] {
-    if (typeof items === "string" || !items?.[Symbol.iterator])
+    if (typeof items === "string" || !items?.[Symbol.iterator]) {
       throw new TypeError("The items must be an array or another iterable");
+    }
     const trace = traceHeaders();
     return Array.from(items, (item) => {
       const job = this.#job([item]);
-      const data = { ...(job.data as object), keep: job.keepResult === undefined ? undefined : true }; // see RunningJob.#keep
+      // See RunningJob.#keep.
+      const data = { ...(job.data as object), keep: job.keepResult === undefined ? undefined : true };
       return this.#owner.client.message({ ...job, data, id: undefined, keepResult: undefined }, trace);
     });
   }
@@ -322,10 +339,11 @@ export class Task<Args extends unknown[], Result> {
       if (task === undefined) return undefined;
       if (!(task instanceof Task)) throw new TypeError("The callback of a batch must be a task");
       if (task.#id !== undefined) throw new TypeError("A callback cannot have an id. Give it to the batch");
-      if (task.#owner.client.connection.address.url !== this.#owner.client.connection.address.url)
+      if (task.#owner.client.connection.address.url !== this.#owner.client.connection.address.url) {
         process.emitWarning(
           `The callback ${task.name} ignores the url of its App, and stays in the cluster of its batch`,
         );
+      }
       return { ...task.#owner.client.message(task.#job([])), topic: task.queue };
     };
     const own = Math.max(BATCH_KEEP_MS, milliseconds("keepResult", this.#options.keepResult ?? 0, 0, KEEP_MS_MAX));

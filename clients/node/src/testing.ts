@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A real, temporary node with a gateway, for tests. The programs come from the package drmq-server, or else from the PATH.
+// A real, temporary node with a gateway, for tests. The programs come from the package drmq-server, or else from the
+// PATH.
 // If DRMQ_TEST_SERVER has the URL of a running node, that node is emptied and used instead.
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -40,8 +41,9 @@ function redirect(): void {
   const values: NodeJS.ProcessEnv = node
     ? { DRMQ_TEST_URL: node.url, DRMQ_URL: node.url, DRMQ_BROKERS: node.brokers }
     : original;
-  for (const name of VARIABLES)
+  for (const name of VARIABLES) {
     if (Reflect.deleteProperty(process.env, name) && values[name] !== undefined) process.env[name] = values[name];
+  }
 }
 
 /** Looks for drmq-server from the working directory and from the main script. */
@@ -170,7 +172,10 @@ class TemporaryNode {
 
 export type { TemporaryNode };
 
-/** Starts an empty node, passing `options` to drmqd. Until it is closed, every App uses it, and so does a Queue made at import. */
+/**
+ * Starts an empty node, passing `options` to drmqd. Until it is closed, every App uses it, and so does a Queue made at
+ * import.
+ */
 export async function startNode(...options: string[]): Promise<TemporaryNode> {
   const node = new TemporaryNode(options);
   try {

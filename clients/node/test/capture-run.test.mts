@@ -13,8 +13,9 @@ const day = app.task("day", { attempts: 2 }, async (n: number) => {
 });
 const ended = app.task("ended", async ({ batch }: BatchSummary, how: string) => {
   const values: unknown[] = [how];
-  for await (const one of day.options({ queue: "bulk" }).sentBatch(batch).results())
+  for await (const one of day.options({ queue: "bulk" }).sentBatch(batch).results()) {
     values.push(one.ok ? one.value : "failed");
+  }
   note.chain(values);
 });
 const begin = app.task("begin", (days: number[]) =>

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs under Jest without any configuration. A local server stands for the real gateway, which no test job may reach.
-/* global require, process, test, expect, AbortController, Buffer, Temporal */
+/* global require, process, test, expect, AbortController, Buffer */
 /* eslint-disable @typescript-eslint/no-require-imports */
 const { once } = require("node:events");
 const http = require("node:http");
@@ -21,8 +21,9 @@ test("queues and tasks that are made at import use the node of each test", async
   for (let round = 0; round < 2; round++) {
     const node = await startNode();
     // A module can also be imported during a test. The library does not take the second address for a local one.
-    if (round === 0)
+    if (round === 0) {
       queues.push(new Queue("c"), new Queue("d", { url: url.replace("127.0.0.1", "[::ffff:127.0.0.1]") }));
+    }
     for (const queue of queues) expect((await queue.send(1)).id).toBe("0:0");
     const stop = new AbortController();
     const worker = app.work({ signal: stop.signal });

@@ -83,8 +83,9 @@ await test("the options of a job", async () => {
   assert.deepEqual(seen, ["high", null, "low", "k"]);
   await assert.rejects(later.result({ timeout: 10 }), ResultTimeout);
   await assert.rejects(later.result({ signal: AbortSignal.timeout(20) }), { name: "TimeoutError" });
-  for (const keepResult of ["10", "1 year", "31d", -1, NaN])
+  for (const keepResult of ["10", "1 year", "31d", -1, NaN]) {
     await assert.rejects(queue.send("", { keepResult }), RangeError);
+  }
   // @ts-expect-error: the types reject it too
   await assert.rejects(queue.send("", { keep_result: "1h" }), /Unknown option/);
   await assert.rejects(
@@ -119,8 +120,9 @@ await test("failures", async () => {
   const queue = node.queue<string>("failures");
   const handler: Handler<string, unknown> = ({ data, delivery }) => {
     if (data === "fatal") throw new PermanentFailure(`in delivery ${delivery}`);
-    if (data === "always" || (data === "once" && delivery === 1))
+    if (data === "always" || (data === "once" && delivery === 1)) {
       throw new TypeError(`in delivery ${delivery}\0\ud800${"ü".repeat(2000)}`);
+    }
     return { bigint: 1n, large: "x".repeat(300_000) }[data] ?? delivery;
   };
   tool("drmq-send", "failures --partition=0 text");
@@ -131,8 +133,9 @@ await test("failures", async () => {
       always: /TypeError: in delivery 3/,
       bigint: /not JSON/,
       large: /limit/,
-    }))
+    })) {
       await assert.rejects((await queue.send(data, keep)).result(wait), { name: "JobFailed", message });
+    }
     await assert.rejects(queue.job("0:0").result(wait), /The job is not JSON/);
   });
 });
@@ -219,8 +222,9 @@ await test("a schedule without overlap names its job", async () => {
   const stop = new AbortController();
   let left = 2;
   await queue.work(() => void (--left === 0 && stop.abort()), { signal: stop.signal });
-  for (const name of ["alone", "named"])
+  for (const name of ["alone", "named"]) {
     assert.match(tool("drmqctl", "jobs history lonely --json"), new RegExp(`"task":"${name}"`));
+  }
   assert.doesNotMatch(tool("drmqctl", "metrics"), /task="alone"/);
   await queue.schedule("alone", 2, { every: "1h", noOverlap: false });
   assert.doesNotMatch(tool("drmqctl", "schedules list"), /no overlap/);

@@ -30,8 +30,9 @@ test("a soft timeout aborts the signal, and the handler's outcome counts", async
       isCaught && isLastAttempt ? attempt : Promise.reject(error),
     );
   });
-  for (const softTimeout of [0, "30min", "1h"] as const)
+  for (const softTimeout of [0, "30min", "1h"] as const) {
     assert.throws(() => app.task("wrong", { softTimeout }, () => {}), /softTimeout/);
+  }
   await working(
     (signal) => app.work({ signal, log() {} }),
     async () => {
@@ -58,8 +59,9 @@ test("a soft timeout ends a request of fetch or node:http", async (t) => {
   await working(
     (signal) => app.work({ signal, log() {} }),
     async () => {
-      for (const isFetch of [true, false])
+      for (const isFetch of [true, false]) {
         await assert.rejects((await task.send(isFetch)).result({ timeout: "60s" }), /failed: SoftTimeout/);
+      }
       await until(async () => (await app.counts()).dead === 2 && (await app.failed()).length === 2);
     },
   );

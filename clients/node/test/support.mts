@@ -27,8 +27,9 @@ export const results = <T,>(jobs: { result(options: typeof wait): Promise<T> }[]
 const timeout = (message: string) => Object.assign(new Error(message), { name: "TimeoutError" });
 
 export async function until(isMet: () => unknown): Promise<void> {
-  for (const deadline = performance.now() + seconds * 1000; !(await isMet()); await sleep(30))
+  for (const deadline = performance.now() + seconds * 1000; !(await isMet()); await sleep(30)) {
     if (performance.now() > deadline) throw timeout(`Never: ${isMet}`);
+  }
 }
 
 /** Fails the next attempt of each job, as a worker does that is killed after fetching them. */

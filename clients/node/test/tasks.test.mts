@@ -40,8 +40,9 @@ describe("tasks", { concurrency: 4 }, () => {
     }
     assert.equal(warnings.filter((text) => text.includes("idsPerTask")).length, 1);
 
-    for (const name of ["charge", "mail", "mail"])
+    for (const name of ["charge", "mail", "mail"]) {
       await new App().declare(name, { queue: "replaced-task" }).options({ id: "42", replace: true }).send();
+    }
     assert.equal(warnings.filter((text) => text.includes("has replaced another task's job")).length, 1);
   });
 
@@ -53,8 +54,9 @@ describe("tasks", { concurrency: 4 }, () => {
       url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
       timeout: "1h",
     });
-    for (const id of ["0:0", "invoice-4711"])
+    for (const id of ["0:0", "invoice-4711"]) {
       await assert.rejects(queue.job(id).result({ timeout: "100ms" }), GatewayError);
+    }
   });
 
   it("keep the types of their arguments and results", async (t) => {
@@ -74,8 +76,9 @@ describe("tasks", { concurrency: 4 }, () => {
       { $type: "datetime", value: [new Date(1)] },
       JSON.parse('{"__proto__":1}'),
       '"'.repeat(99_000),
-    ])
+    ]) {
       assert.deepEqual(await (await tasks.echo.send(value)).result(wait), value);
+    }
     for (const value of [new Map(), NaN, () => {}]) await assert.rejects(tasks.echo.send(value), TypeError);
     void (async () => {
       // @ts-expect-error: a wrong argument

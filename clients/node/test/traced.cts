@@ -33,5 +33,6 @@ const first = app.task("first", { queue: "traced" }, () => {
   second.chain();
 });
 
-if (require.main === module)
+if (require.main === module) {
   void tracer.startActiveSpan("request", (span) => first.send().then(() => span.end())).then(() => provider.shutdown());
+}

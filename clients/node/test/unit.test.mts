@@ -184,8 +184,9 @@ it("a result that cannot be stored fails only a job that asks for it", async (t)
   await assert.rejects((await task.send(0)).result(wait), NoResult);
   const [batch, outcomes] = [await task.batch(range(3)), [] as unknown[]];
   assert.equal((await batch.wait(wait)).state, "succeeded");
-  for await (const result of batch.results())
+  for await (const result of batch.results()) {
     outcomes.push(result.ok ? result.value : await task.job(result.job).result(wait).catch(String));
+  }
   assert.match(outcomes.join("\n"), /^NoResult: .* has succeeded, .* not JSON.*\nNoResult: .* the limit is 200000\n2$/);
   assert.equal((await (await task.options(keep).batch(range(3))).wait(wait)).failed, 2);
 });
@@ -198,10 +199,12 @@ it("a capture passes a snooze on, and wrong limits and replacements fail at once
   capture.snoozes = 2;
   assert.equal(await task.call(), 2);
   for (const after of ["5", -1, "31d", undefined]) assert.throws(() => new Snooze(after as never), /Snooze/);
-  for (const limits of [{ rate: 10 }, { rate: "0/s" }, { concurrency: 1.5 }, { concurency: 1 }])
+  for (const limits of [{ rate: 10 }, { rate: "0/s" }, { concurrency: 1.5 }, { concurency: 1 }]) {
     assert.throws(() => app.queue("echo", limits as never), /must|Unknown/);
-  for (const options of [{ replace: true }, { id: "a", maxWait: 1 }, { id: "a", replace: true, untilFinished: true }])
+  }
+  for (const options of [{ replace: true }, { id: "a", maxWait: 1 }, { id: "a", replace: true, untilFinished: true }]) {
     await assert.rejects(task.options(options).send(), /needs/);
+  }
 });
 
 it("one call can mix replacing jobs with others", async () => {

@@ -237,8 +237,9 @@ describe("a Queue", { concurrency: 4 }, () => {
       "users add app --no-password",
       "acl allow app read,write --topic mail",
       "acl allow app read --topic foreign",
-    ])
+    ]) {
       await tool("drmqctl", args);
+    }
     const token = await tool("drmqctl", "tokens create app");
     await new Queue("mail", { token }).send(1);
     assert.match(await tool("drmqctl", "topics describe mail"), /acked/);
@@ -260,13 +261,15 @@ describe("a Queue", { concurrency: 4 }, () => {
       >;
       return `${cleanup} ${group}`;
     };
-    for (const args of ["users add sender --no-password", "acl allow sender write --topic denied"])
+    for (const args of ["users add sender --no-password", "acl allow sender write --topic denied"]) {
       await tool("drmqctl", args);
+    }
     const denied = new Queue("denied", { group: "billing", token: await tool("drmqctl", "tokens create sender") });
     const [named, served] = [new Queue("named", { group: "billing" }), new Queue("served")];
     work(t, served, () => {});
-    for (const queue of [new Queue("guessed"), new Queue("guessed", { group: "billing" }), denied, named, served])
+    for (const queue of [new Queue("guessed"), new Queue("guessed", { group: "billing" }), denied, named, served]) {
       await queue.send(1);
+    }
     assert.deepEqual(await Promise.all(["guessed", "denied", "served"].map(policy)), [
       "acked null",
       "acked null",

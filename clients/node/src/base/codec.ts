@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Writes the arguments and results of tasks as JSON. A value that JSON lacks becomes {"$type": NAME, "value": JSON}.
-// A Temporal value also has "temporal": [CLASS, TEXT], from which Node restores it exactly. Python reads the other fields.
+// A Temporal value also has "temporal": [CLASS, TEXT], from which Node restores it exactly. Python reads the other
+// fields.
 import { isDate, temporalClass } from "./values.js";
 
 /** A class whose instances have the type T. */
@@ -72,8 +73,9 @@ export class Codec {
   /** Throws a TypeError for a value that would arrive as something else, such as a Map or NaN. */
   encode(value: unknown, depth = 0): unknown {
     if (typeof value === "bigint") return { $type: "bigint", value: String(value) };
-    if (typeof value === "function" || typeof value === "symbol")
+    if (typeof value === "function" || typeof value === "symbol") {
       throw new TypeError(`A ${typeof value} cannot be written as JSON`);
+    }
     if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} cannot be written as JSON`);
     if (typeof value !== "object" || value === null) return value;
     if (depth > 200) throw new TypeError("The value contains itself, or is nested too deeply");
@@ -85,8 +87,9 @@ export class Codec {
       );
       return "$type" in value ? { $type: "object", value: entries } : Object.fromEntries(entries);
     }
-    for (const [name, matches, encode] of this.#encoders)
+    for (const [name, matches, encode] of this.#encoders) {
       if (matches(value)) return { $type: name, value: this.encode(encode(value as never), depth + 1) };
+    }
     const temporal = encodeTemporal(value);
     if (temporal) return temporal;
     throw new TypeError(
@@ -97,8 +100,9 @@ export class Codec {
   decode(json: unknown): unknown {
     if (typeof json !== "object" || json === null) return json;
     if (Array.isArray(json)) return json.map((item) => this.decode(item));
-    if (!("$type" in json))
+    if (!("$type" in json)) {
       return Object.fromEntries(Object.entries(json).map(([key, item]) => [key, this.decode(item)]));
+    }
     if ("temporal" in json) return decodeTemporal(json.temporal);
     const decode = this.#decoders.get(json.$type);
     if (!decode) throw new TypeError(`The type ${JSON.stringify(json.$type)} is unknown. Call app.registerType()`);

@@ -39,7 +39,10 @@ export class JobExpired extends NoResult {}
 /** The job has not ended in time. It stays queued. */
 export class ResultTimeout extends DrmqError {}
 
-/** The reason of a job's signal once the handler has run for its `softTimeout`. The handler can clean up until `timeout`. */
+/**
+ * The reason of a job's signal once the handler has run for its `softTimeout`. The handler can clean up until
+ * `timeout`.
+ */
 export class SoftTimeout extends DrmqError {}
 
 /** Throw it in a handler to make the job a dead letter without further attempts. */

@@ -47,8 +47,9 @@ class Login {
     readonly file: string | undefined,
   ) {
     this.#token = token ? token.trim() : "";
-    if (token && !/^[!-~]+$/.test(this.#token))
+    if (token && !/^[!-~]+$/.test(this.#token)) {
       throw new TypeError("The token contains blanks or characters that are not ASCII");
+    }
   }
 
   /** While the file is missing or empty, the last token stays in use. */
@@ -60,11 +61,12 @@ class Login {
       if (!/^[!-~]+$/.test(token)) throw new Error("its first line is not a token");
       this.#token = token;
     } catch (error) {
-      if (!this.#token)
+      if (!this.#token) {
         throw Object.assign(
           new GatewayError(withoutSecrets(`Cannot read the token from ${this.file}: ${(error as Error).message}`)),
           { retriable: false },
         );
+      }
     }
     return this.#token;
   }
@@ -157,8 +159,9 @@ class Endpoint {
   #watch(request: http.ClientRequest, socket: net.Socket): void {
     const check = async () => {
       this.#probe ??= hasVanished(socket).finally(() => setTimeout(() => (this.#probe = undefined), 1000).unref());
-      if ((await this.#probe) && request.socket === socket && !request.destroyed)
+      if ((await this.#probe) && request.socket === socket && !request.destroyed) {
         request.destroy(new Error("its machine is unreachable"));
+      }
     };
     const timer = setInterval(check, PROBE_MS).unref();
     request.once("close", () => clearInterval(timer));
@@ -167,13 +170,13 @@ class Endpoint {
   #exchange({ method, path, body, headers: extra, timeout = RESPONSE_MS, signal }: Call): Promise<[number, string]> {
     return new Promise((resolve, reject) => {
       const fail = (error: Error) => {
-        if ((request.socket as TLSSocket | null)?.authorizationError)
+        if ((request.socket as TLSSocket | null)?.authorizationError) {
           reject(
             Object.assign(new GatewayError(`Cannot trust ${this.#name}: ${error.message}. Check the URL and DRMQ_CA`), {
               retriable: false,
             }),
           );
-        else reject(new GatewayError(`No response from ${this.#name}: ${error.message || error}`));
+        } else reject(new GatewayError(`No response from ${this.#name}: ${error.message || error}`));
       };
       const headers = { "Content-Type": "application/json", ...extra };
       const options = {
@@ -220,14 +223,18 @@ class Endpoint {
       throw new GatewayError(`The response from ${this.#name} has status ${status} and is not JSON`, status);
     }
     if (status >= 300 && LACKS.test(String(reply.detail)))
-      // a 404 would pass for a missing job
+    // a 404 would pass for a missing job
+    {
       throw new GatewayError(
-        `This library needs DRMQ 0.10.0 or later at ${this.#name}. Upgrade the gateway, or check the URL. ${reply.detail}`,
+        `This library needs DRMQ 0.10.0 or later at ${this.#name}. ` +
+          `Upgrade the gateway, or check the URL. ${reply.detail}`,
         501,
         reply,
       );
-    if (status >= 300)
+    }
+    if (status >= 300) {
       throw new GatewayError(String(reply.detail ?? `Status ${status} from ${this.#name}`), status, reply);
+    }
     return reply as T;
   }
 }
@@ -252,11 +259,13 @@ export class Gateway {
         token ? { ...call, headers: { ...call.headers, Authorization: `Bearer ${token}` } } : call,
       );
     } catch (error) {
-      if (error instanceof GatewayError && error.status === 401)
+      if (error instanceof GatewayError && error.status === 401) {
         Object.assign(error, { retriable: this.#login.mayBeRenewed(token) });
+      }
       const hasFailed = error instanceof GatewayError && (!error.status || error.status >= 500);
-      if (hasFailed && !call.signal?.aborted && this.#current === current)
+      if (hasFailed && !call.signal?.aborted && this.#current === current) {
         this.#current = (current + 1) % this.#endpoints.length;
+      }
       throw error;
     }
   }

@@ -22,7 +22,9 @@ export const SCHEDULE_HEADER = "drmq-schedule";
 export const KEEP_MS_MAX = 30 * 86_400_000;
 export const DELAY_MS_MAX = 30 * 86_400_000;
 
-/** Returns the class of a Temporal value, such as "Instant". It also recognizes those of another realm or of a polyfill. */
+/**
+ * Returns the class of a Temporal value, such as "Instant". It also recognizes those of another realm or of a polyfill.
+ */
 export function temporalClass(value: unknown): string | undefined {
   if (typeof value !== "object") return undefined;
   return /^\[object Temporal\.(\w+)\]$/.exec(Object.prototype.toString.call(value))?.[1];
@@ -36,8 +38,9 @@ function lengthOf(name: string, value: Duration): number {
   if (typeof value === "number") return value;
   if (isTemporalDuration(value)) {
     const duration = value as Temporal.Duration;
-    if (duration.years || duration.months)
+    if (duration.years || duration.months) {
       throw new RangeError(`${name}: ${value} has no fixed length. Use days instead of months and years`);
+    }
     return duration.with({ weeks: 0, days: duration.days + 7 * duration.weeks }).total("milliseconds");
   }
   const [, amount, unit] = /^(\d+(?:\.\d+)?) ?([a-z]+)$/.exec(String(value)) ?? [];
@@ -46,13 +49,17 @@ function lengthOf(name: string, value: Duration): number {
 
 export function milliseconds(name: string, value: Duration, low = 0, high = Number.MAX_SAFE_INTEGER): number {
   const ms = lengthOf(name, value);
-  if (Number.isNaN(ms))
+  if (Number.isNaN(ms)) {
     throw new RangeError(`${name}: "${value}" is not a number with one of the units ${[...UNIT_MS.keys()].join(", ")}`);
+  }
   if (ms < low || ms > high) throw new RangeError(`${name} must be between ${low} and ${high} ms, not ${value}`);
   return Math.ceil(ms);
 }
 
-/** These limit a queue's jobs on all workers together. A worker stores them in the cluster, where they stay until it passes other values, or 0 for no limit. */
+/**
+ * These limit a queue's jobs on all workers together. A worker stores them in the cluster, where they stay until it
+ * passes other values, or 0 for no limit.
+ */
 export interface QueueLimits {
   /** The most jobs that start in a period, such as "10/s" or "100/5min". */
   rate?: string | 0;
@@ -66,10 +73,12 @@ export type Limits = { queue_rate?: string; queue_concurrency?: number };
 /** The gateway checks the rate's period and the upper bounds. */
 export function limitsOf({ rate, concurrency, ...unknown }: QueueLimits): Limits {
   rejectOptions(unknown);
-  if (rate !== undefined && !/^(0|[1-9]\d*\/.+)$/.test(String(rate)))
+  if (rate !== undefined && !/^(0|[1-9]\d*\/.+)$/.test(String(rate))) {
     throw new RangeError(`rate must look like "10/s" or "100/5min", or be 0 for no limit, not ${rate}`);
-  if (concurrency !== undefined && !(Number.isInteger(concurrency) && concurrency >= 0))
+  }
+  if (concurrency !== undefined && !(Number.isInteger(concurrency) && concurrency >= 0)) {
     throw new RangeError(`concurrency must be a whole number, or 0 for no limit, not ${concurrency}`);
+  }
   return {
     ...(rate !== undefined && { queue_rate: String(rate) }),
     ...(concurrency !== undefined && { queue_concurrency: concurrency }),
@@ -86,8 +95,9 @@ export function isTime(value: unknown): value is Time {
 
 export function epochMs(name: string, value: Time): number {
   const ms = isDate(value) ? value.getTime() : value?.epochMilliseconds;
-  if (!Number.isFinite(ms))
+  if (!Number.isFinite(ms)) {
     throw new TypeError(`${name} must be a valid Date, a Temporal.Instant or a Temporal.ZonedDateTime, not ${value}`);
+  }
   return Math.max(ms, 1e12); // the gateway would take a much smaller time for one in seconds
 }
 
@@ -121,11 +131,12 @@ function hasCollection(value: unknown): boolean {
 /** Like `encode`, for the data or the result of a job. It warns once if content is lost. */
 export function encodeData(value: unknown): string {
   const text = encode(value);
-  if (text.includes("{}") && !warned.has("collection") && hasCollection(value))
+  if (text.includes("{}") && !warned.has("collection") && hasCollection(value)) {
     warnOnce(
       "collection",
       "A Set or a Map in the data or the result of a job is sent as {}. Convert it to an array or a plain object",
     );
+  }
   return text;
 }
 
@@ -138,18 +149,21 @@ export function parseData(text: string): unknown {
       .replace(/\\./g, "")
       .replace(/"[^"]*"/g, "")
       .match(/[\d.eE+-]{16,}/g) ?? [];
-  if (numbers.some((digits) => /^-?\d+$/.test(digits) && String(Number(digits)) !== digits))
+  if (numbers.some((digits) => /^-?\d+$/.test(digits) && String(Number(digits)) !== digits)) {
     warnOnce(
       "integer",
-      "An integer in the data or the result of a job is beyond 2^53, and has been rounded. Send such numbers as strings",
+      "An integer in the data or the result of a job is beyond 2^53, " +
+        "and has been rounded. Send such numbers as strings",
     );
+  }
   return value;
 }
 
 /** Returns the string that an object such as a Date or an ObjectId gives for itself. */
 export function ownText(value: object): string | undefined {
   const { toJSON, toString } = value as Record<string, unknown>;
-  if (Array.isArray(value) || ArrayBuffer.isView(value)) return undefined; // different ones can have the same toString()
+  // Different ones can have the same toString().
+  if (Array.isArray(value) || ArrayBuffer.isView(value)) return undefined;
   const method = typeof toJSON === "function" ? toJSON : toString;
   const text: unknown = typeof method === "function" ? method.call(value) : undefined;
   // This compares the texts, because an object of another realm inherits another toString().
@@ -163,7 +177,10 @@ export function asText(value: unknown): string | undefined {
   return typeof value === "string" || typeof value === "bigint" ? String(value) : encode(value);
 }
 
-/** Rejects a value whose content JSON omits, such as a Map or a Promise. All jobs but the first would be dropped as duplicates. */
+/**
+ * Rejects a value whose content JSON omits, such as a Map or a Promise. All jobs but the first would be dropped as
+ * duplicates.
+ */
 export function asId(value: unknown): string | undefined {
   const text = asText(value);
   if (typeof value === "string" || (text !== "{}" && text !== "null")) return text;

@@ -47,7 +47,10 @@ export interface SentBatch<Result> {
   status(): Promise<BatchSummary>;
   /** Waits until all jobs have ended, whether or not they have succeeded. */
   wait(options?: WaitOptions): Promise<BatchSummary>;
-  /** The outcome of each job, in the order of sending. A job that has not ended yet has the error "pending". One whose result could not be stored has the reason. */
+  /**
+   * The outcome of each job, in the order of sending. A job that has not ended yet has the error "pending". One whose
+   * result could not be stored has the reason.
+   */
   results(): AsyncGenerator<BatchResult<Result>>;
   /** Cancels the unfinished jobs, which then count as failed. Returns their number. */
   cancel(): Promise<number>;
@@ -63,7 +66,8 @@ export async function prepareBatch(
 ): Promise<string> {
   const texts = messages.map(encode);
   const parts = [];
-  if (client.declaredGroup(topic) !== undefined) await client.createNow(topic, client.timeout); // the gateway would declare no group
+  // The gateway would declare no group.
+  if (client.declaredGroup(topic) !== undefined) await client.createNow(topic, client.timeout);
   for (let jobs; (jobs = takeBatch(texts, REQUEST_BYTES, String)).length > 0;) {
     if (parts.length === 0 && texts.length === 0) return encode({ ...batch, jobs: messages });
     const call = { method: "POST", path: `${queuePath}/batches/parts`, body: `{"jobs":[${jobs.join()}]}` };
@@ -95,7 +99,7 @@ export function sentBatch<Result>(
     status,
     wait: (options = {}) => awaitEnd(client, `Batch ${id} of queue ${topic}`, path, options),
     async *results() {
-      for await (const page of pages())
+      for await (const page of pages()) {
         for (const { job, state, value, error = state } of page) {
           const json = state === "done" ? decodeResult(value) : undefined;
           const problem = state === "done" ? unstored(json) : decodeText(error);
@@ -103,17 +107,21 @@ export function sentBatch<Result>(
             ? { job, ok: true, value: decode(json) as Result }
             : { job, ok: false, error: problem };
         }
+      }
     },
     async cancel() {
-      for (const deadline = performance.now() + SENDING_MS; (await status()).state === "sending"; await sleep(100))
-        if (performance.now() > deadline)
+      for (const deadline = performance.now() + SENDING_MS; (await status()).state === "sending"; await sleep(100)) {
+        if (performance.now() > deadline) {
           throw new DrmqError(`Cannot cancel batch ${id} of queue ${topic}: its jobs are still being sent`);
+        }
+      }
       let count = 0;
       const running: string[] = []; // these come last, or their workers would take further jobs of the batch
       for await (const page of pages()) {
         const waiting: string[] = [];
-        for (const { job, state, status } of page)
+        for (const { job, state, status } of page) {
           if (state === "pending") (status === "running" ? running : waiting).push(job);
+        }
         if (waiting.length > 0) count += await cancelJobs(client, topic, waiting);
       }
       while (running.length > 0) count += await cancelJobs(client, topic, takeBatch(running, REQUEST_BYTES, String));
@@ -132,11 +140,13 @@ export async function runStarter(
 ): Promise<string> {
   const { jobs, group, ...batch } = JSON.parse(text);
   const path = `/consumer-groups/${encodeURIComponent(group)}${topicPath(topic)}`;
-  for (const callback of [batch.then, batch.on_failure])
-    if (callback && !served.has(callback.topic))
+  for (const callback of [batch.then, batch.on_failure]) {
+    if (callback && !served.has(callback.topic)) {
       throw new PermanentFailure(
         `The batch has a callback in queue ${encode(callback.topic)}, in which this App has no task`,
       );
+    }
+  }
   try {
     const body = await prepareBatch(client, topic, jobs, batch, path);
     return (

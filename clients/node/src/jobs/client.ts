@@ -145,13 +145,16 @@ function withCount(
   const results = Array.from({ length: total }, (_, i) => known[i] ?? null);
   const count = results.filter(Boolean).length;
   const invalid = /Invalid message (\d+), on line \d+(: .*) Nothing was sent\.$/s.exec(error.message);
-  if (invalid && earlier.length === 0)
+  if (invalid && earlier.length === 0) {
     return new GatewayError(error.message, error.status, { ...error.problem, count, results });
+  }
   const cause = invalid
     ? `${error.message.slice(0, invalid.index)}Invalid message ${earlier.length + Number(invalid[1])}${invalid[2]}`
     : error.message;
-  const doubtful = !invalid && (hasIds || error.retriable) ? earlier.length + posted - count : 0; // the gateway does not list the stored jobs if they have ids
-  const detail = `${cause.replace(/\.$/, "")}. ${count} of the ${total} jobs were stored${doubtful > 0 ? `, and up to ${doubtful} more may be` : ""}`;
+  // The gateway does not list the stored jobs if they have ids.
+  const doubtful = !invalid && (hasIds || error.retriable) ? earlier.length + posted - count : 0;
+  const doubt = doubtful > 0 ? `, and up to ${doubtful} more may be` : "";
+  const detail = `${cause.replace(/\.$/, "")}. ${count} of the ${total} jobs were stored${doubt}`;
   return Object.assign(new GatewayError(detail, error.status, { ...error.problem, detail, count, results }), {
     retriable: error.retriable,
   });
@@ -188,7 +191,9 @@ export class Client {
     if (!isApp && LOOPBACK.test(this.#own.address.url)) this.#madeInTest = env.DRMQ_TEST_URL;
   }
 
-  /** drmq/testing sets DRMQ_TEST_URL. It is read for each request, because most queues are made before a test begins. */
+  /**
+   * drmq/testing sets DRMQ_TEST_URL. It is read for each request, because most queues are made before a test begins.
+   */
   get connection() {
     if (capturing.connection) return capturing.connection;
     const url = process.env.DRMQ_TEST_URL;
@@ -222,10 +227,12 @@ export class Client {
       ...unknown
     } = job;
     rejectOptions(unknown);
-    if (untilFinished && (id === undefined || !isSent))
+    if (untilFinished && (id === undefined || !isSent)) {
       throw new TypeError("untilFinished needs an id, and cannot be used in chains and batches");
-    if (replace && (asText(id) === undefined || untilFinished))
+    }
+    if (replace && (asText(id) === undefined || untilFinished)) {
       throw new TypeError("replace needs an id, and cannot be used with untilFinished or in batches");
+    }
     if (maxWait !== undefined && !replace) throw new TypeError("maxWait needs replace");
     const replacing = replace
       ? {
@@ -239,8 +246,9 @@ export class Client {
     }
     const keep = keepResult === undefined ? undefined : String(milliseconds("keepResult", keepResult, 1, KEEP_MS_MAX));
     const headers = { ...trace, ...own, ...(keep && { [KEEP_HEADER]: keep, [GROUP_HEADER]: this.#resultGroup }) };
-    if (Number.isNaN(delay))
+    if (Number.isNaN(delay)) {
       warnOnce("delay", "A job has the delay NaN, so it is due at once. Was the delay computed from an invalid Date?");
+    }
     const delay_ms = (delay && milliseconds("delay", delay)) || undefined;
     if (startAt !== undefined && delay !== undefined) throw new TypeError("Pass either delay or startAt");
     const deliver_at_ms = startAt === undefined ? undefined : epochMs("startAt", startAt);
@@ -250,8 +258,9 @@ export class Client {
         : isTime(expires)
           ? { expires_at_ms: epochMs("expires", expires) }
           : { ttl_ms: milliseconds("expires", expires, 1) };
-    if ((expiry.expires_at_ms ?? Infinity) <= (deliver_at_ms ?? 0))
+    if ((expiry.expires_at_ms ?? Infinity) <= (deliver_at_ms ?? 0)) {
       throw new RangeError("expires must be later than startAt");
+    }
     return {
       value: encodeData(data),
       dedup_id: asId(id),
@@ -304,15 +313,18 @@ export class Client {
         fail(batch.length),
       );
       stored.push(...results);
-      for (const [i, result] of results.entries())
-        if (result.replaced_other_task)
+      for (const [i, result] of results.entries()) {
+        if (result.replaced_other_task) {
           process.emitWarning(replacedTaskWarning(topic, asText(jobs[sent.length + i].id)));
-      for (const { partition, offset, duplicate = false } of results)
+        }
+      }
+      for (const { partition, offset, duplicate = false } of results) {
         sent.push({
           id: `${partition}:${offset}`,
           duplicate,
           replaces: replace ? asText(jobs[sent.length].id) : undefined,
         });
+      }
     }
     return sent;
   }
@@ -323,8 +335,9 @@ export class Client {
     data: unknown,
     { cron, zone, every, noOverlap, ...options }: ScheduleOptions,
   ): Promise<void> {
-    if (isTime(options.expires))
+    if (isTime(options.expires)) {
       throw new TypeError("In a schedule, expires must be a duration, which counts from each occurrence");
+    }
     const times = { cron, zone, every: every === undefined ? undefined : `${milliseconds("every", every)}ms` };
     const body = encode({ ...this.message({ ...options, data }, {}), ...times, no_overlap: noOverlap, topic });
     await this.createNow(topic, this.timeout);
@@ -395,5 +408,8 @@ export class Client {
 }
 
 export function replacedTaskWarning(queue: string, id: string | undefined): string {
-  return `The job with the id ${JSON.stringify(id)} has replaced another task's job in queue ${queue}. To keep them apart, use idsPerTask`;
+  return (
+    `The job with the id ${JSON.stringify(id)} has replaced another task's job in queue ${queue}. ` +
+    "To keep them apart, use idsPerTask"
+  );
 }

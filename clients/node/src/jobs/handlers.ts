@@ -20,15 +20,17 @@ const kindOf = (handler: AnyHandler) => Object.prototype.toString.call(handler);
 /** Returns the index of the first of the characters `ends` that is outside of any brackets opened after `start`. */
 function endOf(source: string, start: number, ends: string): number {
   let i = start;
-  for (let depth = 0; i < source.length && (depth > 0 || !ends.includes(source[i])); i++)
+  for (let depth = 0; i < source.length && (depth > 0 || !ends.includes(source[i])); i++) {
     depth += Number("([{".includes(source[i])) - Number(")]}".includes(source[i]));
+  }
   return i;
 }
 
 /** Removes the expressions that an async function waits for. */
 function withoutAwaited(body: string): string {
-  for (let at; (at = body.search(/\b(await|return)\b/)) >= 0;)
+  for (let at; (at = body.search(/\b(await|return)\b/)) >= 0;) {
     body = body.slice(0, at) + body.slice(endOf(body, at, ";)]}"));
+  }
   return body;
 }
 
@@ -39,7 +41,8 @@ function callbackFlaw(handler: AnyHandler): Flaw | undefined {
   const close = open ? endOf(source, open, ")") : source.indexOf("=>") - 1;
   const last = /(?:^|[,\s])([\w$]+)[\s,]*$/.exec(source.slice(open ?? 0, open ? close : close + 1))?.[1];
   if (!last || /=/.test(source.slice(open ?? 0, close))) return undefined;
-  const [name, isAsync] = [`(?<![\\w$.])${last.replaceAll("$", "\\$")}`, kindOf(handler) === "[object AsyncFunction]"];
+  const name = `(?<![\\w$.])${last.replaceAll("$", "\\$")}`;
+  const isAsync = kindOf(handler) === "[object AsyncFunction]";
   const whole = source.slice(close + 1).replace(/^\s*(=>)?\s*/, "");
   const has = (pattern: string, text = whole) => new RegExp(pattern).test(text);
   const isOptional = has(
@@ -51,15 +54,18 @@ function callbackFlaw(handler: AnyHandler): Flaw | undefined {
   const hasUsualName = ["done", "cb", "callback"].includes(last);
   const isPassedOn = !isAsync && hasUsualName && has(`[(,]\\s*${name}\\s*\\)`);
   if (isOptional || !(isCalledLater || isPassedOn)) return undefined;
-  const expects = `the callback "${last}", but gets none. Return a promise that settles when the work is done, for example with util.promisify`;
+  const expects =
+    `the callback "${last}", but gets none. ` +
+    "Return a promise that settles when the work is done, for example with util.promisify";
   const hasOtherUse = has(`(?<!\\.(then|catch|finally)\\(\\s*)${name}(?![\\w$]|\\s*\\()`);
-  if (!hasUsualName || hasOtherUse)
+  if (!hasUsualName || hasOtherUse) {
     return {
       text: `The handler seems to expect ${expects}`,
       count: handler.length - 1,
       isCertain: false,
       onlyWarns: true,
     };
+  }
   return {
     text: `The handler expects ${expects}`,
     count: handler.length - 1,

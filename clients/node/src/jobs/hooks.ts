@@ -18,8 +18,9 @@ export async function runAround([hook, ...rest]: AroundJob[], job: TaskJob, hand
   let hasReturned = false;
   try {
     await hook(job, () => {
-      if (running || hasReturned)
+      if (running || hasReturned) {
         return Promise.reject(new DrmqError("An aroundJob hook can call run() only once, and only before it returns"));
+      }
       running = runAround(rest, job, handler);
       running.catch(() => {}); // it is awaited below
       return running;
@@ -41,7 +42,8 @@ export class ProcessHooks {
   }
 
   async stop(log: (message: string) => void): Promise<void> {
-    for (const hook of this.onStop.toReversed())
+    for (const hook of this.onStop.toReversed()) {
       await Promise.try(hook).catch((error: unknown) => log(`An onProcessStop hook failed: ${inspect(error)}`));
+    }
   }
 }

@@ -215,7 +215,8 @@ export class RunningJob implements Job<unknown> {
     return (this.#headers ??= Object.fromEntries(
       Object.entries(this.message.headers).flatMap(([name, value]) => {
         const last: unknown = Array.isArray(value) ? value.at(-1) : value;
-        return typeof last === "string" && name !== PARENT_HEADER ? [[name, last]] : []; // a handler may pass its headers on
+        // A handler may pass its headers on.
+        return typeof last === "string" && name !== PARENT_HEADER ? [[name, last]] : [];
       }),
     ));
   }
@@ -247,8 +248,9 @@ export class RunningJob implements Job<unknown> {
   readonly progress = (progress: Progress): void => {
     const text = encode(progress);
     const size = Buffer.byteLength(text);
-    if (size > PROGRESS_BYTES_MAX)
+    if (size > PROGRESS_BYTES_MAX) {
       throw new RangeError(`The progress has ${size} bytes, and the limit is ${PROGRESS_BYTES_MAX}`);
+    }
     const state = Object.assign((this.#progress ??= { text, sentAt: -Infinity }), { text });
     const send = () => {
       clearTimeout(state.timer);
@@ -273,8 +275,9 @@ export class RunningJob implements Job<unknown> {
   /** `batches` are still being uploaded. */
   followUps(client: Client): { jobs: string[]; batches: Promise<string>[] } {
     if (this.#hasEnded) throw new DrmqError(`Job ${this.id} has ended, so it cannot chain jobs. Is an await missing?`);
-    if (client.connection.address.url !== this.#client.connection.address.url)
+    if (client.connection.address.url !== this.#client.connection.address.url) {
       throw new DrmqError("A chained job must use its parent's URL");
+    }
     return (this.#followUps ??= { jobs: [], batches: [] });
   }
 
@@ -291,8 +294,9 @@ export class RunningJob implements Job<unknown> {
   async run(handler: () => unknown, convert = (value: unknown) => value): Promise<Outcome> {
     try {
       const returned = await handler();
-      if (typeof returned === "object" && types.isGeneratorObject(returned))
+      if (typeof returned === "object" && types.isGeneratorObject(returned)) {
         warnOnce("generator", "A handler has returned a generator, which nothing runs. Its job counts as done");
+      }
       const result = this.#keep(returned, convert);
       this.#hasEnded = true;
       if (!this.#followUps) return { route: "ack", result };
@@ -305,13 +309,14 @@ export class RunningJob implements Job<unknown> {
     } catch (error) {
       this.#hasEnded = true;
       if (error instanceof UnknownTask) return decline(this.message, error);
-      if (error instanceof Snooze)
+      if (error instanceof Snooze) {
         return {
           route: "nack",
           fields: `,"snooze":true,"delay_ms":${error.after}`,
           isSnoozed: true,
           log: `is snoozed for ${error.after / 1000} s`,
         };
+      }
       const isPlanned = error instanceof Retry && error.cause === undefined;
       await signalsAreKnown();
       return failure(this.policy, this.message, isPlanned ? error.message : inspect(error), error);
@@ -332,8 +337,9 @@ export class RunningJob implements Job<unknown> {
     if (problem) {
       // A batch stores a result for each job. The field "keep" says that the sender has also asked for it.
       // No sender waits for the result of a scheduled run.
-      if (BATCH_HEADER in this.headers ? Object(this.data).keep === true : !(SCHEDULE_HEADER in this.headers))
+      if (BATCH_HEADER in this.headers ? Object(this.data).keep === true : !(SCHEDULE_HEADER in this.headers)) {
         throw new PermanentFailure(problem);
+      }
       value = encode({ $type: UNSTORED, value: problem.slice(0, 1000) });
     }
     return encode({ value, keep_ms: Math.min(Number(keep), KEEP_MS_MAX) });

@@ -34,8 +34,9 @@ type Row = Record<"group" | "topic" | "kind", string> &
 
 /** The result is empty if the queue or its group does not exist yet. */
 async function get<T>(client: Client, path: string): Promise<Partial<T>> {
-  if (capturing.connection)
+  if (capturing.connection) {
     throw new DrmqError("A capture has no counts or dead letters. Use its fields jobs and errors, or startNode()");
+  }
   return (await client.request<T>({ method: "GET", path }).catch(ignoring(404))) ?? {};
 }
 
@@ -56,8 +57,9 @@ export async function counts(client: Client, queue: string): Promise<QueueCounts
     const { live_messages: ready = 0 } = await get<{ live_messages: number }>(client, `${topicPath(queue)}/usage`);
     return { ready, delayed: 0, running: 0, retrying: 0, dead };
   }
-  if (!row || ![row.due, row.delayed, row.leased, row.retrying].every(Number.isInteger))
+  if (!row || ![row.due, row.delayed, row.leased, row.retrying].every(Number.isInteger)) {
     throw new GatewayError(`Cannot count the jobs of queue ${queue}, because a shard is unavailable`, 503);
+  }
   if (row.warning) process.emitWarning(`The counts of queue ${queue} are incomplete: ${row.warning}`);
   return { ready: row.due, delayed: row.delayed - row.retrying, running: row.leased, retrying: row.retrying, dead };
 }

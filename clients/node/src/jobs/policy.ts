@@ -32,8 +32,9 @@ export function policyOf({ backoff, delays = [], timeout }: RetryOptions, softTi
   const [hard, soft] = Object.entries({ timeout, softTimeout }).map(([name, time]) =>
     time === undefined || time === null ? undefined : milliseconds(name, time, 1),
   );
-  if (soft && hard && soft >= hard)
+  if (soft && hard && soft >= hard) {
     throw new RangeError(`softTimeout must be shorter than timeout, which is ${hard / 1000} s`);
+  }
   if (soft && soft > TIMER_MS_MAX) throw new RangeError("softTimeout must be at most 24 days");
   const range =
     backoff === undefined
@@ -42,8 +43,9 @@ export function policyOf({ backoff, delays = [], timeout }: RetryOptions, softTi
         ? backoff
         : [backoff, backoff];
   const ms = range?.map((delay) => milliseconds("backoff", delay, 0, DELAY_MS_MAX));
-  if (ms && !(ms.length === 2 && ms[0] <= ms[1]))
+  if (ms && !(ms.length === 2 && ms[0] <= ms[1])) {
     throw new RangeError("backoff must be one delay, or the first and the longest");
+  }
   return {
     backoff: ms,
     delays: [...delays].map(([type, delay]) => {

@@ -42,7 +42,8 @@ export function watchPrograms(): void {
   if (isWatching) return;
   isWatching = true;
   spawned.subscribe((message) => {
-    const [program, before] = [(message as { process: ChildProcess }).process, signals];
+    const program = (message as { process: ChildProcess }).process;
+    const before = signals;
     program.once("exit", (status, signal) => {
       if (signals > before || (!program.killed && isStop(status, signal))) stoppedAt = performance.now();
       else if (status && process.listeners("SIGTERM").includes(onSignalToAll)) onProgramFailed();

@@ -61,7 +61,8 @@ export function describe(error: unknown, limit: number): string {
   const errors = related(error);
   const extra = errors.length - ERRORS_MAX;
   if (extra > 0) errors.splice(ERRORS_MAX - 1, extra);
-  if (extra > 0) errors[ERRORS_MAX - 1][0] = `(${extra} more)\n${errors[ERRORS_MAX - 1][0]}`; // the last one is the root cause
+  // The last one is the root cause.
+  if (extra > 0) errors[ERRORS_MAX - 1][0] = `(${extra} more)\n${errors[ERRORS_MAX - 1][0]}`;
   const parts = errors.map(([label, one]) => ({ head: label + headline(one), frames: framesOf(one) }));
   const ranked = parts.flatMap(({ frames }) =>
     [false, true].flatMap((isLibrary) =>
@@ -74,7 +75,8 @@ export function describe(error: unknown, limit: number): string {
   let room = Math.max((left * 2) / 3, left - size(ranked.map(({ frame }) => frame.text).join("")));
   for (const [done, part] of [...parts].sort((a, b) => size(a.head) - size(b.head)).entries()) {
     part.head = shorten(part.head, Math.floor(room / (parts.length - done)));
-    [room, left] = [room - size(part.head), left - size(part.head)];
+    room = room - size(part.head);
+    left = left - size(part.head);
   }
   for (const { frame } of ranked.sort((a, b) => a.rank - b.rank)) frame.isKept = (left -= size(frame.text)) >= 0;
   return parts

@@ -96,7 +96,10 @@ export interface SentJob<Result> {
   status(): Promise<JobStatus>;
   /** Returns the state, attempts, error, times and worker. Throws JobNotFound or GatewayError. */
   info(): Promise<JobInfo>;
-  /** Keeps the job from running, or aborts its signal. Returns false if it has already finished. A job in the outbox must be forwarded first, or it throws ResultTimeout. */
+  /**
+   * Keeps the job from running, or aborts its signal. Returns false if it has already finished. A job in the outbox
+   * must be forwarded first, or it throws ResultTimeout.
+   */
   cancel(): Promise<boolean>;
 }
 
@@ -131,7 +134,10 @@ async function poll<T>(client: Client, path: string, left: number, signal?: Abor
 type Requester = <T>(call: Call) => Promise<T>;
 type PathFinder = (request: Requester) => Promise<string | undefined>;
 
-/** Polls `path` until its response has a final state. A function finds the path first, within the same timeout. If the job is gone, `findOther` can name another. */
+/**
+ * Polls `path` until its response has a final state. A function finds the path first, within the same timeout. If the
+ * job is gone, `findOther` can name another.
+ */
 export async function awaitEnd<T extends { state: string }>(
   client: Client,
   name: string,
@@ -287,8 +293,9 @@ export async function cancelJobs(client: Client, topic: string, jobs: string[]):
   const refused = results.find(({ result }) => ["limit", "moved"].includes(result));
   if (refused) throw new DrmqError(`Cannot cancel job ${refused.job} of queue ${topic}: ${refused.explanation}`);
   const cancelled = new Set(results.filter(({ result }) => result === "cancelled").map(({ job }) => job));
-  for (const { job, group, result } of results)
+  for (const { job, group, result } of results) {
     if (result === "finished" && group === client.group) cancelled.delete(job);
+  }
   return cancelled.size;
 }
 
@@ -297,7 +304,10 @@ type OutboxRow = { isWaiting?: () => Promise<boolean> };
 /** `replaces` is the id of a job that was sent with `replace`. */
 export type Sent = { id: string; duplicate?: boolean; replaces?: string };
 
-/** With `task`, it neither returns the result of another task nor cancels its job. With `row`, the job may not exist yet. */
+/**
+ * With `task`, it neither returns the result of another task nor cancels its job. With `row`, the job may not exist
+ * yet.
+ */
 export function sentJob<Result>(
   client: Client,
   topic: string,
@@ -308,8 +318,12 @@ export function sentJob<Result>(
 ): SentJob<Result> {
   const find = async (request?: Requester) => {
     const info = await findJob(client, topic, id, request);
-    if (!row?.isWaiting || (replaces === undefined && ["ready", "delayed", "running", "retrying"].includes(info.state)))
+    if (
+      !row?.isWaiting ||
+      (replaces === undefined && ["ready", "delayed", "running", "retrying"].includes(info.state))
+    ) {
       return info;
+    }
     // It may be an earlier job with the same id. A row is deleted only after its job is stored.
     if (await row.isWaiting()) throw new JobNotFound(`${name} has not been forwarded`);
     return findJob(client, topic, id, request);
@@ -350,10 +364,11 @@ export function sentJob<Result>(
         if (unstored(json)) throw new NoResult(`${name} has succeeded, but has no result: ${unstored(json)}`);
         return decode(json) as Result;
       }
-      if (state === "dead")
+      if (state === "dead") {
         throw new JobFailed(
           `${name} failed${exit_status ? ` with exit status ${exit_status}` : ""}: ${decodeText(error)}`,
         );
+      }
       throw new (status === "expired" ? JobExpired : NoResult)(`${name} has no result: ${decodeText(error)}`);
     },
     async status() {
@@ -380,10 +395,11 @@ export function sentJob<Result>(
       for (const deadline = performance.now() + client.timeout; ; await sleep(OUTBOX_POLL_MS)) {
         const position = await locateOwn().catch(unlessInOutbox);
         if (position) return (await cancelJobs(client, topic, [position])) > 0;
-        if (performance.now() >= deadline)
+        if (performance.now() >= deadline) {
           throw new ResultTimeout(
             `${name} was not cancelled. It is still in the outbox, or its transaction has not committed`,
           );
+        }
       }
     },
   };

@@ -18,10 +18,11 @@ type Stored = { name: string; topic: string; state: string; value?: string; head
 export type Schedules = { app?: string; group?: string; wanted: Wanted[] };
 
 export function newSchedules(app: string | undefined, group: string | undefined): Schedules {
-  if (app !== undefined && (typeof app !== "string" || !/^[\w-]{1,64}$/.test(app)))
+  if (app !== undefined && (typeof app !== "string" || !/^[\w-]{1,64}$/.test(app))) {
     throw new TypeError(
       `The name of an App must be 1 to 64 letters, digits, dashes or underscores, not ${encode(app)}`,
     );
+  }
   return { app, group, wanted: [] };
 }
 
@@ -29,17 +30,21 @@ export function newSchedules(app: string | undefined, group: string | undefined)
 export function addSchedule({ app, wanted }: Schedules, task: string, queue: string, options: ScheduleOptions): void {
   const { cron, zone, every, noOverlap } = options;
   if (cron === undefined && zone === undefined && every === undefined && !noOverlap) return;
-  if ((cron === undefined) === (every === undefined) || (zone !== undefined && cron === undefined))
+  if ((cron === undefined) === (every === undefined) || (zone !== undefined && cron === undefined)) {
     throw new TypeError("A scheduled task needs either cron, which can have a zone, or every");
-  if ([cron, zone].some((text) => text !== undefined && typeof text !== "string"))
+  }
+  if ([cron, zone].some((text) => text !== undefined && typeof text !== "string")) {
     throw new TypeError('cron and zone must be strings, such as "0 3 * * *" and "Europe/Berlin"');
-  if (app === undefined)
+  }
+  if (app === undefined) {
     throw new TypeError("A scheduled task needs new App({ name }), which marks the schedules of this App");
+  }
   if (every !== undefined) milliseconds("every", every, 1000);
   let name = `${app}.${task}`;
   const valid = name.replace(/[^\w.-]+/g, "-");
-  if (valid !== name || name.length > NAME_MAX)
+  if (valid !== name || name.length > NAME_MAX) {
     name = `${valid.slice(0, NAME_MAX - 9)}-${createHash("sha256").update(task).digest("hex").slice(0, 8)}`;
+  }
   const asJson = { ...options, headers: { [APP_HEADER]: app } };
   for (const option of ["every", "expires", "keepResult"] as const) {
     if (isTemporalDuration(options[option])) asJson[option] = milliseconds(option, options[option]);
@@ -101,11 +106,14 @@ export function declareSchedules(
   }
 
   async function check(client: Client): Promise<void> {
-    const [stored, known] = [await list(client), missing];
+    const stored = await list(client);
+    const known = missing;
     missing = declared.filter((name) => !stored.some((row) => row.name === name));
-    for (const name of missing)
-      if (!known.includes(name))
+    for (const name of missing) {
+      if (!known.includes(name)) {
         log(`Schedule ${name} is missing from the cluster, and sends no jobs. To declare it again, restart the worker`);
+      }
+    }
   }
 
   let work = schedules.app ? persist("declare", declare) : Promise.resolve();
@@ -142,14 +150,16 @@ export async function reconcile(
     const copy = `${app}.moving-${createHash("sha256").update(`${name}/${queue}`).digest("hex").slice(0, 8)}`;
     const oldCopy = stored.find((row) => row.name === copy);
     const old = stored.find((row) => row.name === name) ?? oldCopy;
-    if (old && !owns(old) && old.value !== encode(data))
+    if (old && !owns(old) && old.value !== encode(data)) {
       throw new DrmqError(`The name is used by another schedule, of queue ${old.topic}`);
+    }
     const isMoved = old && old.topic !== queue;
     if (isMoved && !prunes) throw new DrmqError(`It still uses queue ${old.topic}. To move it, ${PRUNE}`);
     const put = async (target: string) => {
       await client.schedule(queue, target, data, { ...options, noOverlap: !!options.noOverlap });
-      if ((isMoved || oldCopy) && [old?.state, oldCopy?.state].includes("paused"))
+      if ((isMoved || oldCopy) && [old?.state, oldCopy?.state].includes("paused")) {
         await client.request({ method: "POST", path: `/schedules/${target}/pause` });
+      }
     };
     if (isMoved) {
       await put(copy);
@@ -163,15 +173,17 @@ export async function reconcile(
     if (oldCopy) stored.splice(stored.indexOf(oldCopy), 1);
   }
 
-  for (const schedule of wanted)
+  for (const schedule of wanted) {
     if (client.served.has(schedule.queue)) await store(schedule).catch(complain("declare", schedule.name));
+  }
   const isDeclared = failed.length === 0;
   for (const { name, topic } of stored.filter(
     (row) => owns(row) && !wanted.some((schedule) => schedule.name === row.name),
   )) {
     if (!prunes) log(`Schedule ${name} is no longer in the code. To remove it, ${PRUNE}`);
-    else if (!isDeclared)
-      log(`Schedule ${name} is kept until all others can be declared`); // its task may have been renamed
+    else if (!isDeclared) {
+      log(`Schedule ${name} is kept until all others can be declared`);
+    } // its task may have been renamed
     else await client.unschedule(topic, name).then(() => log(`Removed schedule ${name}`), complain("remove", name));
   }
   return failed;

@@ -33,7 +33,9 @@ interface Api {
 
 const API = Symbol.for("opentelemetry.js.api.1");
 const SPAN = Symbol.for("OpenTelemetry Context Key SPAN");
-const [PRODUCER, CONSUMER, STATUS_ERROR] = [3, 4, 2];
+const PRODUCER = 3;
+const CONSUMER = 4;
+const STATUS_ERROR = 2;
 const ACCESS = {
   keys: Object.keys,
   get: (headers: Headers, name: string) => headers[name],
@@ -55,7 +57,9 @@ export function traceHeaders(): Headers {
   return headers;
 }
 
-/** Runs `body` in a span. That of a sender is a child of the current span, and that of a job is a child of its sender's. */
+/**
+ * Runs `body` in a span. That of a sender is a child of the current span, and that of a job is a child of its sender's.
+ */
 export function traced<T>(
   name: string,
   queue: string,

@@ -3,12 +3,16 @@
 import { randomUUID } from "node:crypto";
 import { type Database, NOW, type Raw, UNSYNCED, raw } from "./table.js";
 
-const [LEASE_MS, RENEW_MS, KEEP_MS] = [5000, 2000, 60_000];
+const LEASE_MS = 5000;
+const RENEW_MS = 2000;
+const KEEP_MS = 60_000;
 export const FOLLOW_MS = 250; // for each forwarder
 const FOLLOW_MS_MAX = 10_000;
 export const REGISTER_MS = 60_000;
-const [SENDER_MS, SENDERS_MAX] = [30 * 86_400_000, 15]; // besides the forwarder's own
-const [LEADER, QUEUE] = ["leader", "queue:"];
+const SENDER_MS = 30 * 86_400_000;
+const SENDERS_MAX = 15; // besides the forwarder's own
+const LEADER = "leader";
+const QUEUE = "queue:";
 
 const upsert = (database: Database, name: Raw, ms: number, status: number | null = null) =>
   `INSERT INTO drmq_outbox_leases (name, until_ms, status) VALUES (${database.literal(name)}, ${NOW} + ${ms}, ${status})
@@ -54,7 +58,10 @@ export class Election {
 
   /** `waiting` has the queues that had rows at the last poll. `isReady` says whether to try an offered one. */
   async update(database: Database, waiting: Raw[], isReady: (queue: Raw) => Promise<boolean>): Promise<void> {
-    const [now, wanted, ended, isLeader] = [performance.now(), [] as Raw[], [] as Raw[], this.#held.has(LEADER)];
+    const now = performance.now();
+    const wanted: Raw[] = [];
+    const ended: Raw[] = [];
+    const isLeader = this.#held.has(LEADER);
     if (now >= this.#nextRegistration) {
       this.#nextRegistration = now + REGISTER_MS;
       await database.query(
@@ -113,9 +120,7 @@ export class Election {
       UNSYNCED,
     );
     this.#held.clear();
-    [this.#nextRegistration, this.nextTime] = [
-      0,
-      performance.now() + 2 * Math.min(FOLLOW_MS * this.forwarders, FOLLOW_MS_MAX),
-    ];
+    this.#nextRegistration = 0;
+    this.nextTime = performance.now() + 2 * Math.min(FOLLOW_MS * this.forwarders, FOLLOW_MS_MAX);
   }
 }

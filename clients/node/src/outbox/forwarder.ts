@@ -15,12 +15,15 @@ import { Tracker } from "./tracker.js";
 
 export const CLAIM_MS = 5000;
 export const LATE_MS = 60_000; // older rows are a backlog
-const [CLAIM_ROWS, CLAIM_QUEUES] = [1000, 50];
+const CLAIM_ROWS = 1000;
+const CLAIM_QUEUES = 50;
 const DEFER_MS = 250; // for rule 5
 const REPLACING_ROWS = 200; // in one request, so that proxies accept the header with their keys
 const DENIED_MS = 10_000;
-const [POLL_MS, OLD_POLL_MS] = [80, 500]; // the earlier schema has a trigger, and no index
-const [REPORT_MS, REPORT_MS_MAX] = [5000, 60_000];
+const POLL_MS = 80;
+const OLD_POLL_MS = 500; // the earlier schema has a trigger, and no index
+const REPORT_MS = 5000;
+const REPORT_MS_MAX = 60_000;
 const SCAN_SHARE = 0.002; // of the time, for the scans that count the rows
 const HOUR_MS = 3_600_000;
 const ROW_ERRORS = [400, 413, 422]; // the other statuses concern the whole queue
@@ -76,7 +79,10 @@ export async function summarize(database: Database): Promise<Summary> {
 export function describe({ waiting, held, waiting_age_ms, held_age_ms, failed }: Summary): string | undefined {
   const age = Math.max(waiting_age_ms, held_age_ms);
   if (failed === 0 && age < LATE_MS) return undefined;
-  return `The outbox has ${waiting + held} rows, of which ${failed} have failed. The oldest has waited for ${Math.floor(age / 1000)} s`;
+  return (
+    `The outbox has ${waiting + held} rows, of which ${failed} have failed. ` +
+    `The oldest has waited for ${Math.floor(age / 1000)} s`
+  );
 }
 
 export class Forwarder {
@@ -112,35 +118,46 @@ export class Forwarder {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted)
+    while (!signal.aborted) {
       await this.#serve(signal).catch((error: unknown) => {
-        if (this.#isDue("database", 10_000))
+        if (this.#isDue("database", 10_000)) {
           this.log(`Cannot use the table drmq_outbox, and will try again: ${oneLine(withoutSecrets(String(error)))}`);
+        }
         return backoff(this.#failures++, signal);
       });
+    }
   }
 
   async #serve(signal: AbortSignal): Promise<void> {
     const connection = await this.pool.connect();
-    const [database, election, notices] = [new Database(connection), this.#election, new Set<string>()];
-    const tracker = (this.#tracker = new Tracker(database));
-    let [named, woken, wake] = [[] as Raw[], -Infinity, () => {}];
+    const database = new Database(connection);
+    const election = this.#election;
+    const notices = new Set<string>();
+    const tracker = new Tracker(database);
+    this.#tracker = tracker;
+    let named: Raw[] = [];
+    let woken = -Infinity;
+    let wake = () => {};
     const rest = (ms: number) => sleep(Math.max(0, ms), undefined, { signal }).catch(() => {});
     const wait = (ms: number) =>
       new Promise<void>((resolve) => {
         const timer = setTimeout(resolve, notices.size > 0 ? 0 : ms);
-        wake = () => (clearTimeout(timer), resolve());
+        wake = () => {
+          clearTimeout(timer);
+          resolve();
+        };
       });
     connection.on("error", () => wake());
-    connection.on(
-      "notification",
-      (notice) => (notices.size < CLAIM_ROWS && notices.add((notice as { payload: string }).payload), wake()),
-    );
+    connection.on("notification", (notice) => {
+      if (notices.size < CLAIM_ROWS) notices.add((notice as { payload: string }).payload);
+      wake();
+    });
     try {
       await this.#inspect(database);
       await this.#register(database).catch(() => {}); // a late request of the leader must know who may have replaced it
       for (; !signal.aborted; this.#failures = 0) {
-        if ((election.isUsed = database.isCurrent) && performance.now() >= election.nextTime) {
+        election.isUsed = database.isCurrent;
+        if (election.isUsed && performance.now() >= election.nextTime) {
           await election.update(database, this.#waiting, (name) => this.#isReady(name));
           this.#expectPauses();
         }
@@ -158,10 +175,12 @@ export class Forwarder {
         notices.clear();
         if ((await this.#step(database, named)) || named.length > 0) named = [];
         else if (database.isCurrent) {
-          await wait(Math.max(performance.now() < woken + WAKE_MS ? WAKE_MS : POLL_MS, tracker.restMs)); // a sender skips the notifications that closely follow its last one
+          // A sender skips the notifications that closely follow its last one.
+          await wait(Math.max(performance.now() < woken + WAKE_MS ? WAKE_MS : POLL_MS, tracker.restMs));
           named = [...notices].filter((name) => isQueueName(name) && election.serves(name));
           if (named.length > 0) woken = performance.now();
-          else if ([...notices].some(Boolean)) await rest(POLL_MS); // the senders of a blocked queue must not cause more polls
+          // The senders of a blocked queue must not cause more polls.
+          else if ([...notices].some(Boolean)) await rest(POLL_MS);
         } else {
           if (this.#pauses.size > 0) await rest(POLL_MS); // the trigger also notifies of their rows
           await wait(Math.max(OLD_POLL_MS, tracker.restMs));
@@ -169,7 +188,8 @@ export class Forwarder {
       }
       await election.resign(database);
     } catch (error) {
-      if ((error as { severity?: string }).severity) await election.resign(database).catch(() => {}); // only if the server still responds
+      // An error with a severity shows that the server still responds.
+      if ((error as { severity?: string }).severity) await election.resign(database).catch(() => {});
       throw error;
     } finally {
       connection.release(true);
@@ -204,7 +224,8 @@ export class Forwarder {
 
   async #report(database: Database): Promise<void> {
     await this.#inspect(database);
-    const [begin, summary] = [performance.now(), await summarize(database)];
+    const begin = performance.now();
+    const summary = await summarize(database);
     const ms = Math.ceil(
       Math.min(
         REPORT_MS_MAX,
@@ -220,27 +241,33 @@ export class Forwarder {
       period_ms: Math.max(ms, DENIED_MS),
     };
     await this.#postReport({ ...summary, failed: undefined, ...source }).catch((error: GatewayError) => {
-      if (!error.retriable && this.#isDue("unreported", HOUR_MS))
+      if (!error.retriable && this.#isDue("unreported", HOUR_MS)) {
         this.log(`Cannot report the outbox to the cluster, so its health omits it: ${oneLine(error.message)}`);
+      }
     });
     for (const [name, { end }] of this.#pauses) if (end < begin - HOUR_MS) this.#pauses.delete(name);
   }
 
   /** The rows of other queues pass meanwhile. */
   #pause(name: Raw, { message, retriable }: GatewayError, begin: number): void {
-    const [now, failures] = [performance.now(), this.#pauses.get(name)?.failures ?? 0];
+    const now = performance.now();
+    const failures = this.#pauses.get(name)?.failures ?? 0;
     const ms = retriable ? Math.max(Math.min(2000, 25 * 2 ** failures), 2 * (now - begin)) : DENIED_MS;
     this.#pauses.set(name, { end: now + ms * Math.max(1, this.#election.forwarders / 5), failures: failures + 1 });
-    if (this.#isDue(`queue ${name}`, LATE_MS))
+    if (this.#isDue(`queue ${name}`, LATE_MS)) {
       this.log(`Cannot forward the outbox to queue ${oneLine(lenient(name))}, and will try again: ${oneLine(message)}`);
+    }
   }
 
   /** Looks at the leases again when the next pause ends. */
   #expectPauses(): void {
-    const [now, election] = [performance.now(), this.#election];
-    for (const { end } of this.#pauses.values())
-      if (end > now)
+    const now = performance.now();
+    const election = this.#election;
+    for (const { end } of this.#pauses.values()) {
+      if (end > now) {
         election.nextTime = Math.min(election.nextTime, Math.max(end, now + FOLLOW_MS * election.forwarders));
+      }
+    }
   }
 
   async #create(name: Raw): Promise<void> {
@@ -251,13 +278,17 @@ export class Forwarder {
 
   /** Whether to try a queue that has failed. While the cluster is away, this spares the database. */
   async #isReady(name: Raw): Promise<boolean> {
-    const [begin, pause] = [performance.now(), this.#pauses.get(name) ?? { end: 0, failures: 0 }];
+    const begin = performance.now();
+    const pause = this.#pauses.get(name) ?? { end: 0, failures: 0 };
     this.#pauses.set(name, pause);
     return (
       begin >= pause.end &&
       this.#create(name).then(
         () => true,
-        (error: GatewayError) => (this.#pause(name, error, begin), false),
+        (error: GatewayError) => {
+          this.#pause(name, error, begin);
+          return false;
+        },
       )
     );
   }
@@ -268,11 +299,9 @@ export class Forwarder {
   }
 
   #parse(columns: Record<string, unknown>): Row {
-    const [createdMs, sentMs, claimedMs] = [
-      Number(columns.created_ms),
-      Number(columns.sent_ms),
-      Number(columns.due_ms) - CLAIM_MS,
-    ];
+    const createdMs = Number(columns.created_ms);
+    const sentMs = Number(columns.sent_ms);
+    const claimedMs = Number(columns.due_ms) - CLAIM_MS;
     const names = { seq: String(columns.seq), id: raw(columns.id), queue: raw(columns.queue) };
     const row: Row = {
       ...names,
@@ -283,29 +312,33 @@ export class Forwarder {
       sentMs: sentMs === claimedMs ? null : sentMs,
       dueMs: 0,
     };
-    if (!columns.data) return (this.#hold(row, `The row has more than ${JOB_BYTES_MAX} bytes`), row);
+    if (!columns.data) {
+      this.#hold(row, `The row has more than ${JOB_BYTES_MAX} bytes`);
+      return row;
+    }
     try {
       const options: Record<string, number | string | boolean | undefined> = parseOptions(
         utf8.decode(columns.options as Buffer),
       );
       if (Object.prototype.toString.call(options) !== "[object Object]") throw new TypeError();
-      if ((row.untilFinished = options.dedup_until === "finished")) options.dedup_until = undefined;
+      row.untilFinished = options.dedup_until === "finished";
+      if (row.untilFinished) options.dedup_until = undefined;
       row.replaces = options.replace === true;
       row.hasChosenId = !!options.dedup_id || options.dedup_id === 0;
-      [row.jobId, row.data] = [
-        row.hasChosenId ? String(options.dedup_id) : utf8.decode(columns.id as Buffer),
-        utf8.decode(columns.data as Buffer),
-      ];
+      row.jobId = row.hasChosenId ? String(options.dedup_id) : utf8.decode(columns.id as Buffer);
+      row.data = utf8.decode(columns.data as Buffer);
       // Durations count from the insertion. The gateway rejects those that are not numbers.
       const { delay_ms: delayMs, ttl_ms: ttlMs } = options as Record<string, number>;
-      if (Number.isInteger(delayMs) && delayMs >= 0)
+      if (Number.isInteger(delayMs) && delayMs >= 0) {
         Object.assign(options, { deliver_at_ms: options.deliver_at_ms ?? createdMs + delayMs, delay_ms: undefined });
+      }
       const { deliver_at_ms: startMs = 0 } = options as Record<string, number>;
-      if (Number.isInteger(ttlMs) && ttlMs > 0 && Number.isInteger(startMs))
+      if (Number.isInteger(ttlMs) && ttlMs > 0 && Number.isInteger(startMs)) {
         Object.assign(options, {
           expires_at_ms: options.expires_at_ms ?? Math.max(startMs, createdMs) + ttlMs,
           ttl_ms: undefined,
         });
+      }
       row.message = encode({ ...options, value: row.data, dedup_id: row.jobId });
       if (row.hasChosenId && typeof options.dedup_id === "object") this.#hold(row, "An id must be text or a number");
     } catch {
@@ -319,9 +352,9 @@ export class Forwarder {
     const paused = [...this.#pauses].filter(([, { end }]) => end > performance.now()).map(([name]) => name);
     const rows = `SELECT seq, ${SIZE} AS size ${DUE}`;
     if (this.#tracker.isUsed) named = this.#waiting = await this.#tracker.poll();
-    else if (!database.isCurrent)
+    else if (!database.isCurrent) {
       return `${rows} ${paused.length > 0 ? `AND queue NOT ${database.among(paused)}` : ""} ORDER BY seq LIMIT ${CLAIM_ROWS} FOR UPDATE SKIP LOCKED`;
-    else if (named.length === 0) {
+    } else if (named.length === 0) {
       // This reads one entry of the index for each queue, however many rows wait.
       named = this.#waiting = (
         await database.query(
@@ -355,7 +388,8 @@ export class Forwarder {
         created_ms, sent_ms, due_ms FROM claimed ORDER BY seq`,
       BY_INDEX,
     );
-    if (!database.isCurrent && !this.#tracker.isUsed) this.#tracker.notePoll(this.#elapsed); // the claim is also the poll
+    // The claim is also the poll.
+    if (!database.isCurrent && !this.#tracker.isUsed) this.#tracker.notePoll(this.#elapsed);
     if (rows.length > 0) this.#tracker.noteRow(rows.at(-1)?.seq);
     return rows.map((columns) => this.#parse(columns));
   }
@@ -364,25 +398,26 @@ export class Forwarder {
   async #step(database: Database, named: Raw[]): Promise<boolean> {
     const rows = await this.#claim(database, named);
     const valid = rows.filter((row) => !row.error);
-    for (const name of [...new Set(valid.map((row) => row.queue))].sort(
-      (a, b) => Number(this.#pauses.has(a)) - Number(this.#pauses.has(b)),
-    ))
-      if (this.#elapsed < CLAIM_MS)
-        await this.#forward(
-          database,
-          name,
-          valid.filter((row) => row.queue === name),
-        );
-    const [stored, left] = [rows.filter((row) => row.isStored), new Map<string, Raw[]>()];
-    if (stored.length > 0)
+    const queues = Map.groupBy(valid, (row) => row.queue);
+    const pausedLast = (a: Raw, b: Raw) => Number(this.#pauses.has(a)) - Number(this.#pauses.has(b));
+    for (const [name, itsRows] of [...queues].sort(([a], [b]) => pausedLast(a, b))) {
+      if (this.#elapsed < CLAIM_MS) await this.#forward(database, name, itsRows);
+    }
+    const stored = rows.filter((row) => row.isStored);
+    const left = new Map<string, Raw[]>();
+    if (stored.length > 0) {
       await database.query(`DELETE FROM drmq_outbox WHERE id ${database.among(stored.map((row) => row.id))}`, BY_INDEX);
+    }
     for (const { id, error, sentMs, dueMs, claimedMs } of rows.filter((row) => !row.isStored)) {
       // A plain test of due_ms would let PostgreSQL scan all of drmq_outbox_due.
       const change = `error = coalesce(${database.literal(error)}, error), sent_ms = ${sentMs}, due_ms = ${dueMs} WHERE coalesce(due_ms, 0) = ${claimedMs + CLAIM_MS}`;
-      (left.get(change) ?? left.set(change, []).get(change))?.push(id);
+      const ids = left.get(change) ?? [];
+      ids.push(id);
+      left.set(change, ids);
     }
-    for (const [change, ids] of left)
+    for (const [change, ids] of left) {
       await database.query(`UPDATE drmq_outbox SET ${change} AND id ${database.among(ids)}`, BY_INDEX);
+    }
     await this.#warnOfOtherTasks(stored).catch(() => {});
     return rows.length > 0;
   }
@@ -392,16 +427,21 @@ export class Forwarder {
     for (const { queue, data, jobId, duplicateOf } of rows) {
       if (!duplicateOf) continue;
       const task: unknown = await (async () => JSON.parse(data).task)().catch(() => undefined);
-      if (typeof task !== "string" || seen.size === seen.add(`${queue} ${duplicateOf} ${task}`).size) continue;
+      if (typeof task !== "string") continue;
+      const key = `${queue} ${duplicateOf} ${task}`;
+      if (seen.has(key)) continue;
+      seen.add(key);
       const other = await otherTask(this.client, queue, duplicateOf, task, (call) =>
         this.client.connection.gateway.once({ ...call, timeout: CLAIM_MS }),
       );
-      if (other)
+      if (other) {
         this.log(
           oneLine(
-            `Task ${task} was not sent, because task ${other} has used the id "${jobId}". To keep them apart, use the option idsPerTask`,
+            `Task ${task} was not sent, because task ${other} has used the id "${jobId}". ` +
+              "To keep them apart, use the option idsPerTask",
           ),
         );
+      }
     }
   }
 
@@ -410,24 +450,33 @@ export class Forwarder {
       const reply = await this.#postReport({}).catch((error: GatewayError) => {
         if ((error.retriable || error.status === 501) && !this.#sender) throw error; // otherwise the user cannot send
       });
-      if (reply) await addSender(database, (this.#sender = reply.sender));
+      if (reply) {
+        this.#sender = reply.sender;
+        await addSender(database, reply.sender);
+      }
       this.#nextTimes.set("sender", performance.now() + (this.#sender ? REGISTER_MS : 1000));
     }
   }
 
-  /** Records this forwarder's user before it sends. Returns it and the others. Even a new row may have been sent, if a backup has brought it back. */
+  /**
+   * Records this forwarder's user before it sends. Returns it and the others. Even a new row may have been sent, if a
+   * backup has brought it back.
+   */
   async #shareIds(database: Database, rows: Row[]): Promise<string[]> {
     await this.#register(database);
     if (!this.#sender || !database.isCurrent) return [];
-    if (this.#isDue("others", 1000) || rows.some((row) => row.hasChosenId || row.sentMs))
+    if (this.#isDue("others", 1000) || rows.some((row) => row.hasChosenId || row.sentMs)) {
       this.#others = await otherSenders(database, this.#sender);
+    }
     return [this.#sender, ...this.#others];
   }
 
   async #forward(database: Database, name: Raw, rows: Row[]): Promise<void> {
-    const [begin, batches] = [performance.now(), [] as Row[][]];
+    const begin = performance.now();
+    const batches: Row[][] = [];
     try {
-      if (!this.#created.has(name) || rows.some((row) => row.sentMs)) await this.#create(name); // the topic may have been deleted
+      // The topic may have been deleted.
+      if (!this.#created.has(name) || rows.some((row) => row.sentMs)) await this.#create(name);
       if (!rows.some((row) => row.sentMs)) this.#restored.delete(name);
       const senders = await this.#shareIds(database, rows);
       const headers = senders.length > 1 ? { "Drmq-Other-Senders": senders.slice(1).join() } : undefined;
@@ -437,8 +486,9 @@ export class Forwarder {
         // A request cannot be repeated in parts if its ids end with their jobs.
         const first = batches.at(-1)?.[0];
         const isFull = row.replaces && batches.at(-1)?.length === REPLACING_ROWS;
-        if (row.untilFinished || !first || isFull || first.untilFinished || first.replaces !== row.replaces)
+        if (row.untilFinished || !first || isFull || first.untilFinished || first.replaces !== row.replaces) {
           batches.push([]);
+        }
         batches.at(-1)?.push(row);
       }
       for (const batch of batches) await this.#send(batch, headers);
@@ -462,9 +512,11 @@ export class Forwarder {
       AND seq < ${replacing.at(-1)?.seq} AND seq NOT IN (${rows.map((row) => row.seq).join()}) AND ${this.#tracker.inOrder(name)} LIMIT 1`,
       BY_INDEX,
     );
-    for (const row of replacing)
-      if (other && BigInt(row.seq) > BigInt(String(other.seq)))
+    for (const row of replacing) {
+      if (other && BigInt(row.seq) > BigInt(String(other.seq))) {
         row.dueMs = Math.max(1, Math.min(Number(other.due_ms), row.claimedMs + DEFER_MS));
+      }
+    }
     return rows.filter((row) => !row.dueMs);
   }
 
@@ -486,9 +538,9 @@ export class Forwarder {
     const sentAt = reply.sent_at ?? NaN;
     if (isFound && (!row.hasChosenId || sentAt >= sentMs)) row.isStored = true;
     // An earlier job with an id that the application has chosen is not this one.
-    else if (sentAt < sentMs || (reply.complete_ms ?? 0) > row.claimedMs + this.#elapsed - sentMs)
+    else if (sentAt < sentMs || (reply.complete_ms ?? 0) > row.claimedMs + this.#elapsed - sentMs) {
       row.sentMs = row.claimedMs;
-    else this.#hold(row, UNKNOWN);
+    } else this.#hold(row, UNKNOWN);
     return !row.isStored && !row.error;
   }
 
@@ -497,8 +549,10 @@ export class Forwarder {
     const body = `[${rows.map((row) => row.message).join()}]`;
     if (this.#elapsed > CLAIM_MS) return;
     const [{ replaces, queue }] = rows;
-    const [again, restored] = [new Map<string, Row>(), this.#restored.get(queue) ?? new Set<string>()];
-    if (replaces) headers = { "Idempotency-Key": randomUUID(), "Drmq-Row-Keys": rows.map(keyOf).join("") }; // the job of another sender must not make these duplicates
+    const again = new Map<string, Row>();
+    const restored = this.#restored.get(queue) ?? new Set<string>();
+    // The job of another sender must not make these duplicates.
+    if (replaces) headers = { "Idempotency-Key": randomUUID(), "Drmq-Row-Keys": rows.map(keyOf).join("") };
     try {
       type Reply = { results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] };
       const post = (more?: object) =>
@@ -510,13 +564,15 @@ export class Forwarder {
           timeout: CLAIM_MS,
         });
       const { results } = await this.client.produce(rows[0].queue, post);
-      for (const [i, result] of results.entries())
+      for (const [i, result] of results.entries()) {
         if (result.replaced_other_task) this.log(replacedTaskWarning(rows[i].queue, rows[i].jobId));
-      for (const [i, { partition, offset, duplicate }] of results.entries())
+      }
+      for (const [i, { partition, offset, duplicate }] of results.entries()) {
         Object.assign(rows[i], {
           isStored: true,
           duplicateOf: duplicate && rows[i].hasChosenId ? `${partition}:${offset}` : undefined,
         });
+      }
       // Rule 5.
       for (const [i, row] of replaces ? rows.entries() : []) {
         if (!results[i].duplicate) {
@@ -526,15 +582,17 @@ export class Forwarder {
       }
     } catch (error) {
       const { status, message } = error as GatewayError;
-      if (status !== 401 && status !== 403 && !(status === 0 && message.includes("ECONNREFUSED")))
+      if (status !== 401 && status !== 403 && !(status === 0 && message.includes("ECONNREFUSED"))) {
         for (const row of rows) row.sentMs = row.claimedMs;
+      }
       if (!(error instanceof GatewayError) || !ROW_ERRORS.includes(status)) throw error;
       if (rows.length === 1) return this.#hold(Object.assign(rows[0], { sentMs: null }), message);
       await this.#send(rows.slice(0, rows.length >> 1), headers);
       await this.#send(rows.slice(rows.length >> 1), headers);
     }
-    for (const row of again.values())
+    for (const row of again.values()) {
       Object.assign(row, { isStored: undefined, key: randomUUID(), duplicateOf: undefined });
+    }
     if (again.size > 0) await this.#send([...again.values()], headers);
   }
 }

@@ -10,7 +10,8 @@ import { type Connection, type Transaction, hasCommitted, sessionOf } from "./tr
 
 const ID_BYTES_MAX = 255;
 const READ_MS = 5000;
-export const VERSION = 2; // only a row that replaces a job needs it, because forwarders of version 1 could lose or reorder those
+// Only a row that replaces a job needs it, because forwarders of version 1 could lose or reorder those.
+export const VERSION = 2;
 export const JOB_BYTES_MAX = 8 << 20; // of a row's data and options
 export const WAKE_MS = 10; // the least time between two notifications of a process
 export const NAME_RULE = "A queue's name must have 1 to 249 letters, digits and characters of ._-";
@@ -32,16 +33,19 @@ export interface OutboxPool {
 /** The gateway would reject these options only after the transaction has committed. */
 function check({ dedup_id: id, priority, ttl_ms, expires_at_ms }: NewMessage, untilFinished?: boolean): void {
   const text = String(id ?? "none");
-  if (!text || Buffer.byteLength(text) > ID_BYTES_MAX || text.includes("\0"))
+  if (!text || Buffer.byteLength(text) > ID_BYTES_MAX || text.includes("\0")) {
     throw new RangeError(`An id must have 1 to ${ID_BYTES_MAX} bytes, without NUL`);
+  }
   if (!/^[0-3]$/.test(String(priority ?? 0))) throw new RangeError(`priority must be 0, 1, 2 or 3, not ${priority}`);
-  if (untilFinished && (ttl_ms ?? expires_at_ms) !== undefined)
+  if (untilFinished && (ttl_ms ?? expires_at_ms) !== undefined) {
     throw new TypeError("untilFinished cannot be combined with expires");
+  }
 }
 
 /** Without a listener for errors, a connection that breaks would end the application's process. */
 async function queryPool(pool: OutboxPool, text: string, values?: unknown[]): ReturnType<Connection["query"]> {
-  const [connection, ignore] = [await pool.connect(), () => {}];
+  const connection = await pool.connect();
+  const ignore = () => {};
   connection.on("error", ignore);
   return connection.query(text, values).finally(() => {
     connection.release(false);
@@ -49,7 +53,10 @@ async function queryPool(pool: OutboxPool, text: string, values?: unknown[]): Re
   });
 }
 
-/** Whether the row has committed and still waits. The sender may lack the right to read it, or hold all clients of the pool. */
+/**
+ * Whether the row has committed and still waits. The sender may lack the right to read it, or hold all clients of the
+ * pool.
+ */
 export async function hasRow(pool: OutboxPool, id: string): Promise<boolean> {
   if (capturing.recordRows) return false;
   const read = async () => (await queryPool(pool, "SELECT 1 FROM drmq_outbox WHERE id = $1", [id])).rows.length > 0;
@@ -58,7 +65,8 @@ export async function hasRow(pool: OutboxPool, id: string): Promise<boolean> {
   );
   return Promise.race([read(), timeout]).catch((error: unknown) => {
     process.emitWarning(
-      `Cannot read the outbox, so an earlier job with the same id may be taken for this one. ${withoutSecrets(String(error))}`,
+      "Cannot read the outbox, so an earlier job with the same id may be taken for this one. " +
+        `${withoutSecrets(String(error))}`,
     );
     return false;
   });
@@ -68,7 +76,10 @@ const watched = new WeakSet<object>();
 let nextWake = 0;
 const warned = new WeakSet<OutboxPool>();
 
-/** Notifies the forwarder when the client's transaction has ended. In the transaction, NOTIFY would make all commits take turns. */
+/**
+ * Notifies the forwarder when the client's transaction has ended. In the transaction, NOTIFY would make all commits
+ * take turns.
+ */
 function wakeAfter(wire: EventEmitter | undefined, pool: OutboxPool, queue: string): void {
   if (!wire?.on || watched.has(wire)) return;
   const onReady = ({ status }: { status: string }) => {
@@ -116,7 +127,8 @@ export async function insertRows(
   }
   const session = sessionOf(connection);
   wakeAfter(session.wire, pool, queue);
-  const [column, version] = messages[0]?.replace ? ["version, ", `${VERSION}, `] : ["", ""]; // a role may have INSERT on only the other columns
+  // A role may have INSERT on only the other columns.
+  const [column, version] = messages[0]?.replace ? ["version, ", `${VERSION}, `] : ["", ""];
   await session.execute(
     `INSERT INTO drmq_outbox (${column}queue, id, data, options) SELECT ${version}$1::text, * FROM unnest($2::text::text[], $3::text::text[], $4::text::json[])`,
     [queue, ...[ids, messages.map((message) => message.value), options].map(arrayLiteral)],
@@ -124,7 +136,8 @@ export async function insertRows(
   if (ids.length > 0 && !warned.has(pool) && (await hasCommitted(session)) && !warned.has(pool)) {
     warned.add(pool);
     process.emitWarning(
-      `A job for queue ${queue} was sent on a connection outside a transaction, so no rollback can undo it. Pass the transaction itself, or run BEGIN first`,
+      `A job for queue ${queue} was sent on a connection outside a transaction, ` +
+        "so no rollback can undo it. Pass the transaction itself, or run BEGIN first",
     );
   }
   return ids;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The schema of the outbox, and the connection of a forwarder. clients/python/drmq/_outbox_table.py has the same SQL, and its reasons.
+// The schema of the outbox, and the connection of a forwarder. clients/python/drmq/_outbox_table.py has the same SQL,
+// and its reasons.
 import type { Connection } from "./outbox.js";
 
 export const NOW = "(extract(epoch FROM statement_timestamp()) * 1000)::bigint";
@@ -87,18 +88,18 @@ export class Database {
       to_regproc('drmq_outbox_notify')::oid IN (SELECT tgfoid FROM pg_trigger WHERE tgrelid = 'drmq_outbox'::regclass) AS has_trigger,
       (SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('drmq_outbox_due')) AS has_index,
       bool_and(has_table_privilege(to_regclass('drmq_outbox_leases'), p)) AS may_use FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p`);
-    [this.name, this.#encoding, this.isCurrent] = [
-      raw(name).replace(/[^\w.-]/g, "_"),
-      is_ascii ? "SQL_ASCII" : "UTF8",
-      !!may_use,
-    ];
+    this.name = raw(name).replace(/[^\w.-]/g, "_");
+    this.#encoding = is_ascii ? "SQL_ASCII" : "UTF8";
+    this.isCurrent = !!may_use;
     // A pooler makes up the process id. LISTEN would stay on one of its connections, which others then use.
     this.#canListen = pid === (this.connection as { processID?: number }).processID;
-    if (may_use === false)
+    if (may_use === false) {
       return "This role may not read and write drmq_outbox_leases, so it loads the database and shares no ids";
+    }
     if (!may_use) return "The outbox has an earlier schema, which loads the database. Run --outbox create";
-    if (has_trigger)
+    if (has_trigger) {
       return "An earlier version has restored the outbox's trigger, which slows commits. Run --outbox create";
+    }
     return has_index
       ? undefined
       : "The index drmq_outbox_due is missing or invalid, which loads the database. Run --outbox create";

@@ -3,12 +3,16 @@
 import { VERSION } from "./outbox.js";
 import { BY_INDEX, type Database, type Raw, raw } from "./table.js";
 
-const [FIRST, END] = [1n - 2n ** 63n, 2n ** 63n - 1n];
+const FIRST = 1n - 2n ** 63n;
+const END = 2n ** 63n - 1n;
 const EVERYTHING = `{[${FIRST},${END})}`;
 const CHECK_MS = 2000;
-const [DEAD_ROWS_MIN, SLOW_POLL_MS] = [2000, 1]; // both together start the tracker
+// Both together start the tracker.
+const DEAD_ROWS_MIN = 2000;
+const SLOW_POLL_MS = 1;
 const GAPS_MAX = 500;
-const [POLL_SHARE, REST_MS_MAX] = [0.015, 2000]; // a longer rest would lose the leader's lease
+const POLL_SHARE = 0.015;
+const REST_MS_MAX = 2000; // a longer rest would lose the leader's lease
 const TABLE = "'drmq_outbox'::regclass";
 const WAITS = `version BETWEEN 1 AND ${VERSION} AND due_ms IS NOT NULL`;
 const SPAN = "min(seq)::text AS low, max(seq)::text AS high";
@@ -55,10 +59,15 @@ export class Tracker {
     isNeeded ||= Number(dead) >= DEAD_ROWS_MIN && (this.isUsed || Math.min(...this.#durations) >= SLOW_POLL_MS);
     const hasRestarted = file !== this.#file || integer(issued) < this.#issued;
     if (hasRestarted || isNeeded !== this.isUsed) {
-      [this.isUsed, this.#unseen, this.#settled, this.#mark, this.#writers] = [isNeeded, EVERYTHING, FIRST, FIRST, []];
+      this.isUsed = isNeeded;
+      this.#unseen = EVERYTHING;
+      this.#settled = FIRST;
+      this.#mark = FIRST;
+      this.#writers = [];
       this.#spans.clear();
     }
-    [this.#file, this.#issued] = [file, integer(issued)];
+    this.#file = file;
+    this.#issued = integer(issued);
     if (hasRestarted || this.#issued !== FIRST) this.#top = this.#issued;
     if (this.isUsed) await this.#settle();
   }
@@ -72,11 +81,14 @@ export class Tracker {
     ).map(({ name }) => name);
     if (writers.some((name) => this.#writers.includes(name))) return;
     this.#settled = writers.length > 0 ? this.#mark : this.#top;
-    [this.#mark, this.#writers] = [this.#top, writers];
+    this.#mark = this.#top;
+    this.#writers = writers;
   }
 
   #widen(row: Record<string, unknown>): void {
-    const [name, low, high] = [raw(row.name), integer(row.low), integer(row.high)];
+    const name = raw(row.name);
+    const low = integer(row.low);
+    const high = integer(row.high);
     const span = this.#spans.get(name) ?? [low, high];
     this.#spans.set(name, [low < span[0] ? low : span[0], high > span[1] ? high : span[1]]);
     this.noteRow(high);
@@ -91,7 +103,8 @@ export class Tracker {
 
   async #readUnseen(): Promise<void> {
     const bounds = this.#unseen.split(",");
-    bounds.splice(1, Math.max(0, bounds.length - 2 * GAPS_MAX)); // joins the oldest gaps, because reading a row again does no harm
+    // Joins the oldest gaps, because reading a row again does no harm.
+    bounds.splice(1, Math.max(0, bounds.length - 2 * GAPS_MAX));
     const unseen = `'${bounds.join()}'::int8multirange`;
     const left = `${unseen} - coalesce(range_agg(int8range(seq, seq + 1)), '{}') - '{(,${this.#settled}]}'`;
     const rows = await this.database.query(

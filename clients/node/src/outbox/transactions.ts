@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs a statement in the application's transaction. Libraries are recognized by their methods, so none is a dependency.
+// Runs a statement in the application's transaction. Libraries are recognized by their methods, so none is a
+// dependency.
 import type { EventEmitter } from "node:events";
 import { inspect } from "node:util";
 
@@ -78,7 +79,10 @@ async function isAborted(execute: Session["execute"]): Promise<boolean> {
   }
 }
 
-/** Whether the insert that the session has just run was outside a transaction. In one, it would have caused an id to be assigned. */
+/**
+ * Whether the insert that the session has just run was outside a transaction. In one, it would have caused an id to be
+ * assigned.
+ */
 export async function hasCommitted({ execute, wire, canAutocommit }: Session): Promise<boolean> {
   if (!canAutocommit) return false;
   if (wire && statuses.get(wire)) return statuses.get(wire) === "I";
@@ -86,7 +90,8 @@ export async function hasCommitted({ execute, wire, canAutocommit }: Session): P
     const result = Object(await execute("SELECT 1 AS committed WHERE pg_current_xact_id_if_assigned() IS NULL", []));
     return result.affectedRows > 0 || [result.rows ?? result].flat(2).some((row) => row?.committed);
   } catch (error) {
-    // If this has aborted a transaction, its COMMIT would roll back without an error. Otherwise the row is stored, so the send must not fail.
+    // If this has aborted a transaction, its COMMIT would roll back without an error. Otherwise the row is stored, so
+    // the send must not fail.
     if (await isAborted(execute)) throw error;
     return true;
   }
@@ -106,7 +111,7 @@ export function sessionOf(connection: Connection | Transaction): Session {
   const template = has("toSql") && has("execute") && handle.raw?.sql;
   if (has("close") && (template || has("executePrepared"))) rejectPool("Prisma", "db.transaction(async (tx) => ...)");
   // Each statement uses its parameters once, and in order.
-  if (template)
+  if (template) {
     return {
       execute: (sql, values) =>
         handle.execute(
@@ -116,13 +121,15 @@ export function sessionOf(connection: Connection | Transaction): Session {
         ),
       canAutocommit: true,
     };
+  }
   // This comes before the rest, because an application's own adapter may also have methods with the names below.
-  if (has("query") && !("idleCount" in handle))
+  if (has("query") && !("idleCount" in handle)) {
     return {
       execute: (sql, values) => handle.query(sql, values),
       wire: wireOf(handle as PgClient),
       canAutocommit: true,
     };
+  }
   if (has("$executeRawUnsafe")) {
     if (has("$connect")) rejectPool("Prisma", "prisma.$transaction(async (tx) => ...)");
     return { execute: (sql, values) => handle.$executeRawUnsafe(sql, ...values) };
@@ -148,16 +155,18 @@ export function sessionOf(connection: Connection | Transaction): Session {
         }),
     };
   }
-  if (has("afterCommit"))
+  if (has("afterCommit")) {
     return {
       execute: (sql, bind) => handle.sequelize.query(sql, { bind, transaction: handle }),
       wire: handle.connection?.connection,
     };
+  }
   if (has("unsafe")) {
     if (!has("savepoint") && !has("release")) rejectPool("postgres.js", "sql.begin()");
     return { execute: (sql, values) => handle.unsafe(sql, values), canAutocommit: !has("savepoint") };
   }
   throw new TypeError(
-    "connection must be a client of pg, such as that of pool.connect(), or a transaction of Prisma, Drizzle, Kysely, Sequelize, TypeORM, pg-promise or postgres.js",
+    "connection must be a client of pg, such as that of pool.connect(), " +
+      "or a transaction of Prisma, Drizzle, Kysely, Sequelize, TypeORM, pg-promise or postgres.js",
   );
 }

@@ -85,8 +85,9 @@ export class Backlog {
   addBatch(fields: Omit<OpenBatch, "pending">): void {
     const batch = { ...fields, pending: fields.entries.length };
     this.#batches.set(batch.id, batch);
-    for (const entry of batch.entries)
+    for (const entry of batch.entries) {
       this.add(Object.assign(entry, { batch, headers: { [BATCH_HEADER]: batch.id, [KEEP_HEADER]: "1" } }));
+    }
     if (batch.pending === 0) this.#endBatch(batch);
   }
 
@@ -100,11 +101,13 @@ export class Backlog {
     const [, offset] = /^partitions\/0\/results\/(\d+)$/.exec(route) ?? [];
     const [, id, wantsResults] = /^batches\/([^/]+)(\/results)?$/.exec(route) ?? [];
     const batch = this.#batches.get(id);
-    if (batch)
+    if (batch) {
       return wantsResults ? { results: batch.entries.map((entry) => entry.report), next: null } : summaryOf(batch);
+    }
     if (offset) return this.#byName.get(`${queue} 0:${offset}`)?.report;
-    if (route === "jobs/cancel")
+    if (route === "jobs/cancel") {
       return { results: body.jobs.map((job) => ({ job, result: this.#cancel(this.#byName.get(`${queue} ${job}`)) })) };
+    }
     if (route !== "jobs/find") return undefined;
     const entry = this.#byName.get(`${queue} ${query.get("job")}`);
     if (!entry) throw new GatewayError("The capture has not recorded it", 404);
@@ -139,10 +142,8 @@ export class Backlog {
 }
 
 function summaryOf({ id, queue, group, entries, pending }: OpenBatch): BatchSummary {
-  const [total, failed] = [
-    entries.length,
-    entries.filter(({ state }) => state === "dead" || state === "cancelled").length,
-  ];
+  const total = entries.length;
+  const failed = entries.filter(({ state }) => state === "dead" || state === "cancelled").length;
   return {
     batch: id,
     queue,

@@ -85,11 +85,9 @@ class Capture {
 
   /** Returns the summary of a batch that has ended with these results and errors, as the argument for a callback. */
   batch(outcomes: readonly unknown[]): BatchSummary {
-    const [batch, total, failed] = [
-      `1:${this.#results.size}`,
-      outcomes.length,
-      outcomes.filter((outcome) => outcome instanceof Error).length,
-    ];
+    const batch = `1:${this.#results.size}`;
+    const total = outcomes.length;
+    const failed = outcomes.filter((outcome) => outcome instanceof Error).length;
     this.#results.set(
       `batches/${batch}/results`,
       outcomes.map((outcome, i) =>
@@ -122,8 +120,9 @@ class Capture {
     this.#noticeClear();
     for (const entry of this.#backlog.waiting) {
       if (capturing.run !== this.#run) throw new DrmqError("A capture can run jobs only until it is closed");
-      if (ran.length >= limit)
+      if (ran.length >= limit) {
         throw new DrmqError(`Task ${entry.job.task} is still waiting after ${limit} attempts in all`);
+      }
       this.#backlog.waiting.delete(entry);
       const app = capturedApps.get(entry.job.task);
       if (!app) continue;
@@ -198,27 +197,30 @@ class Capture {
 
   #request({ method, path, body }: Call): object {
     const [, name = "", route, search] = /\/topics\/([^/?]+)\/?([^?]*)(.*)/.exec(path) ?? [];
-    const [topic, first, request] = [decodeURIComponent(name), this.jobs.length, JSON.parse(body ?? "null")];
+    const topic = decodeURIComponent(name);
+    const first = this.jobs.length;
+    const request = JSON.parse(body ?? "null");
     const query = new URLSearchParams(search);
     const until = query.has("dedup_until") && { dedup_until: "finished" };
     const response = this.#backlog.respond(topic, route, query, request);
     // Nothing would run the job while the caller waits for it.
     if (response && !(query.has("wait_ms") && ["pending", "running"].includes(Object(response).state))) return response;
-    if (route === "produce")
+    if (route === "produce") {
       this.#record(
         "send",
         topic,
         request.map((message: Message) => ({ ...message, ...until })),
       );
-    else if (route === "batches/parts") return { part: this.#parts.push(request.jobs) - 1 };
+    } else if (route === "batches/parts") return { part: this.#parts.push(request.jobs) - 1 };
     else if (route === "batches") this.#recordBatch({ ...request, topic });
-    else if (method === "PUT")
+    else if (method === "PUT") {
       this.#record("schedule", topic, [{ ...request, name: decodeURIComponent(path.replace(/.*\//, "")) }]);
-    else if (this.#results.has(route)) return { results: this.#results.get(route), next: null };
-    else if (route)
+    } else if (this.#results.has(route)) return { results: this.#results.get(route), next: null };
+    else if (route) {
       throw new DrmqError(
         "A capture runs no jobs before run(), and then has only their results. Use startNode() for more",
       );
+    }
     return {
       batch: `0:${first}`,
       results: this.jobs.slice(first).map((_, i) => ({ partition: 0, offset: first + i })),
@@ -238,10 +240,11 @@ class Capture {
 
   #recordDeath({ task, queue, message, attempt }: RunningJob, error: string): void {
     const template = capturedApps.get(task)?.onDead?.(task);
-    if (template)
+    if (template) {
       this.#record("onDead", queue, [
         JSON.parse(encode(callbackFor(template, queue, { ...message, origin: message, error, attempts: attempt }))),
       ]);
+    }
   }
 
   #recordFollowUps(queue: string, { followUps = "{}" }: Outcome): void {

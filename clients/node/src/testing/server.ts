@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lends a node that is already running, such as a container, to one test at a time. Python's _test_server.py does the same.
+// Lends a node that is already running, such as a container, to one test at a time. Python's _test_server.py does the
+// same.
 import { once } from "node:events";
 import { type Server, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -23,8 +24,9 @@ export async function takeTurn(): Promise<Server> {
       await once(server.listen({ host: "127.0.0.1", port: LOCK_PORT, exclusive: true }), "listening");
       return (lock = server);
     } catch (cause) {
-      if ((cause as NodeJS.ErrnoException).code !== "EADDRINUSE" || performance.now() > deadline)
+      if ((cause as NodeJS.ErrnoException).code !== "EADDRINUSE" || performance.now() > deadline) {
         throw new DrmqError(`Cannot take port ${LOCK_PORT}, by which tests share DRMQ_TEST_SERVER`, { cause });
+      }
     }
   }
 }
@@ -36,16 +38,18 @@ export async function empty(url: string): Promise<void> {
     return new Set(reply[field].map((item) => item[key]));
   };
   const remove = async (path: string, all: Set<string>) => {
-    for (const name of all)
+    for (const name of all) {
       await gateway
         .retry({ method: "DELETE", path: `${path}/${encodeURIComponent(name)}` }, REQUEST_MS)
         .catch(ignoring(404));
+    }
   };
 
   const topics = await names("/topics", "topics", "name");
   if (!topics.delete(MARK)) {
-    if (topics.size > 0)
+    if (topics.size > 0) {
       throw new DrmqError(`Tests would delete the topics of DRMQ_TEST_SERVER, ${url}. Start an empty node for them`);
+    }
     await gateway.once({ method: "POST", path: `/topics/${MARK}`, body: '{"num_partitions":1}' });
   }
   const groups = await names("/consumer-groups", "groups", "group");

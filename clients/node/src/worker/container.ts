@@ -10,7 +10,10 @@ function read(path: string): string {
   }
 }
 
-/** Returns the lowest quota of this process's cgroup and its ancestors, in CPUs. A container may see its own cgroup as the root. */
+/**
+ * Returns the lowest quota of this process's cgroup and its ancestors, in CPUs. A container may see its own cgroup as
+ * the root.
+ */
 function cpuQuota(): number {
   let lowest = Infinity;
   for (const [, controllers, path] of read("/proc/self/cgroup").matchAll(/^\d+:([^:]*):(.*)$/gm)) {
@@ -29,14 +32,19 @@ function cpuQuota(): number {
 
 /** `defaultProcesses` is undefined if the user has chosen the number. */
 export function containerWarnings(defaultProcesses: number | undefined): string[] {
-  const [texts, quota] = [[] as string[], cpuQuota()];
-  if (process.pid === 1)
+  const texts: string[] = [];
+  const quota = cpuQuota();
+  if (process.pid === 1) {
     texts.push(
-      "The worker is process 1, but Node cannot reap the programs that jobs leave behind, so they stay as zombies. Start the container with --init, or with init: true in Compose",
+      "The worker is process 1, but Node cannot reap the programs that jobs leave behind, " +
+        "so they stay as zombies. Start the container with --init, or with init: true in Compose",
     );
-  if (defaultProcesses && Math.ceil(quota) < defaultProcesses)
+  }
+  if (defaultProcesses && Math.ceil(quota) < defaultProcesses) {
     texts.push(
-      `The worker starts a process for each of ${defaultProcesses} CPUs, but its CPU quota is only ${Number(quota.toFixed(2))}. Choose the number with --processes`,
+      `The worker starts a process for each of ${defaultProcesses} CPUs, ` +
+        `but its CPU quota is only ${Number(quota.toFixed(2))}. Choose the number with --processes`,
     );
+  }
   return texts;
 }

@@ -34,7 +34,10 @@ type Stored = { job: string; queue: string; id: string; own_id: string | null; e
 export class DeadJob<Args extends unknown[] = unknown[]> {
   /** The name of the task that has failed. */
   readonly task: string = "";
-  /** The arguments, as the task got them. If they cannot be decoded, they are the JSON that was sent. The list is empty if they are too large to pass on. */
+  /**
+   * The arguments, as the task got them. If they cannot be decoded, they are the JSON that was sent. The list is empty
+   * if they are too large to pass on.
+   */
   readonly args = [] as unknown[] as Args;
   /** The error of the last attempt that failed. */
   readonly error: string = "";
@@ -61,7 +64,9 @@ function inheritedHeaders({ headers }: Letter): string[][] {
   return all.sort(([a], [b]) => Number(TRACE_HEADERS.includes(b)) - Number(TRACE_HEADERS.includes(a)));
 }
 
-/** Yields the letter, and then ever less of it with a description of what it lacks, in case its callback is too large. */
+/**
+ * Yields the letter, and then ever less of it with a description of what it lacks, in case its callback is too large.
+ */
 export function* reductions(letter: Letter, task: string): Generator<[Letter, lacks?: string]> {
   yield [letter];
   const headers = Object.fromEntries(
@@ -104,7 +109,8 @@ function restore(codec: Codec, { job, queue, id, own_id, error, attempts }: Stor
 
 /** @internal */
 export class OnDead {
-  readonly #byTask = new Map<string | undefined, DeadCallback & { [TEMPLATE](): Template }>(); // undefined has the default
+  // The key undefined has the default.
+  readonly #byTask = new Map<string | undefined, DeadCallback & { [TEMPLATE](): Template }>();
 
   constructor(codec: Codec) {
     const store = ({ task, args, ownId, ...facts }: DeadJob): Stored => ({

@@ -16,7 +16,8 @@ function attempt<T>(action: () => T): T | undefined {
 
 /** Adds the sessions that descend from `sessions`, and returns the live processes of all. */
 function members(sessions: Set<number>): number[] {
-  const isOurs = attempt(() => readlinkSync("/proc/self")) === String(process.pid); // it may belong to another PID namespace
+  // /proc may belong to another PID namespace.
+  const isOurs = attempt(() => readlinkSync("/proc/self")) === String(process.pid);
   const table = ((isOurs && attempt(() => readdirSync("/proc"))) || []).filter(Number).flatMap((name) => {
     const [state, parent, , session] =
       attempt(() => readFileSync(`/proc/${name}/stat`, "latin1"))
@@ -39,7 +40,8 @@ export function hasPrograms(leader: number): boolean {
 
 /** `leader` has started a session, and may be the caller. */
 export function killFamily(leader: number): void {
-  const [sessions, killed] = [new Set([leader]), new Set([process.pid])];
+  const sessions = new Set([leader]);
+  const killed = new Set([process.pid]);
   for (let round = 0; round < KILL_ROUNDS; round++) {
     const found = members(sessions).filter((pid) => !killed.has(pid));
     if (found.length === 0) break;

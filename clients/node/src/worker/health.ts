@@ -8,7 +8,8 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
-export const [LOADING, STOPPING] = ["Loading the app", "Stopping"];
+export const LOADING = "Loading the app";
+export const STOPPING = "Stopping";
 const STATUS_MS = 2000;
 const REQUEST_MS = 5000;
 const CONNECTIONS_MAX = 32;
@@ -22,7 +23,8 @@ const statusOf = ({ problem = "Ready", activity }: State) => `${problem}; ${acti
 
 export async function answerProbes(address: ProbeAddress, state: () => State, log: Log): Promise<void> {
   const server = createServer((request, response) => {
-    const [path, now] = [request.url?.split("?")[0], state()];
+    const path = request.url?.split("?")[0];
+    const now = state();
     const status = path === "/live" ? 200 : path !== "/ready" ? 404 : now.problem ? 503 : 200;
     response
       .writeHead(status, { "Content-Type": "text/plain", Connection: "close" })
@@ -43,12 +45,16 @@ export async function notifySystemd(state: () => State, log: Log): Promise<void>
   // Tasks must not inherit these. WATCHDOG_PID is ignored, because it may name a wrapper such as npx.
   for (const name of ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"]) Reflect.deleteProperty(process.env, name);
   const watchdogMs = Number(env.WATCHDOG_USEC) / 3000 || Infinity;
-  let [last, sentAt, hasFailed, hasWarned] = [state(), -Infinity, false, false];
+  let last = state();
+  let sentAt = -Infinity;
+  let hasFailed = false;
+  let hasWarned = false;
   while (env.NOTIFY_SOCKET) {
     const now = state();
     const interval = Math.min(watchdogMs, hasFailed || statusOf(now) !== statusOf(last) ? STATUS_MS : Infinity);
     if (now.problem !== last.problem || performance.now() - sentAt >= interval) {
-      [last, sentAt] = [now, performance.now()];
+      last = now;
+      sentAt = performance.now();
       // The unit has started once the app is loaded, so that an absent broker does not hold up a boot.
       const phase = now.problem === LOADING ? [] : [now.problem === STOPPING ? "STOPPING=1" : "READY=1"];
       const words = [...phase, "WATCHDOG=1", `STATUS=${statusOf(now)}`];

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A worker's requests to the gateway. A lease is extended from its receipt until its outcome is stored or it is dropped.
+// A worker's requests to the gateway. A lease is extended from its receipt until its outcome is stored or it is
+// dropped.
 import { GatewayError } from "../base/errors.js";
 import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS } from "../base/gateway.js";
 import { encode } from "../base/values.js";
@@ -118,9 +119,9 @@ export class LeaseKeeper {
     try {
       return await this.#gateway.once<T>(call);
     } catch (error) {
-      if (error instanceof GatewayError && error.retriable && error.status !== 429)
+      if (error instanceof GatewayError && error.retriable && error.status !== 429) {
         outage = error.status ? `The gateway returns status ${error.status}` : "No gateway responds";
-      else outage = error instanceof GatewayError && error.problem.stale ? undefined : this.#outage;
+      } else outage = error instanceof GatewayError && error.problem.stale ? undefined : this.#outage;
       throw error;
     } finally {
       if (outage !== this.#outage && !call.signal?.aborted) this.notify({ outage: (this.#outage = outage) });
@@ -186,8 +187,9 @@ export class LeaseKeeper {
       fields,
       Math.min(RESPONSE_MS, Math.max(1000, ms / 3)),
     );
-    for (const [i, [, lease]] of due.entries())
+    for (const [i, [, lease]] of due.entries()) {
       Object.assign(lease, { deadline, hasNews: lease.progress !== progress[i] });
+    }
     this.drop(path, lost);
     if (lost.length > 0) this.notify({ path, lost });
   }

@@ -46,8 +46,9 @@ export class LetterReader {
 
   /** Resolves once the cluster has stored the starting point, which must be before the worker takes a job. */
   async begin(onResponse: () => void): Promise<void> {
-    for (let failures = 0; !this.#topic && !this.options.signal.aborted;)
+    for (let failures = 0; !this.#topic && !this.options.signal.aborted;) {
       await this.#watch(false).then(onResponse, (error: unknown) => this.#fail(error, ++failures));
+    }
   }
 
   async run(): Promise<void> {
@@ -58,7 +59,8 @@ export class LetterReader {
       wait_ms: POLL_MS,
       consumer_id: `${hostname().slice(0, 64)}:${process.pid}`,
     });
-    const headers = { "Drmq-Report-Pause": "1", "Drmq-Reader": "watcher", "Drmq-Confirm-From": "1" }; // no start is confirmed, so a letter never uses up its attempts
+    // No start is confirmed, so a letter never uses up its attempts.
+    const headers = { "Drmq-Report-Pause": "1", "Drmq-Reader": "watcher", "Drmq-Confirm-From": "1" };
     for (let failures = 0; !signal.aborted;) {
       try {
         if (!this.#topic) {
@@ -75,8 +77,9 @@ export class LetterReader {
         };
         const listed = new Map<string, Letter>();
         const { messages, paused } = await this.#gateway.once<Received>(call);
-        if (paused && !this.#isPaused)
+        if (paused && !this.#isPaused) {
           this.options.log(`onDead waits, because topic ${this.#topic} is paused: ${paused}`);
+        }
         this.#isPaused = !!paused;
         for (const message of messages) await this.#settle(message, listed);
         failures = 0;
@@ -101,12 +104,13 @@ export class LetterReader {
   async #fail(error: unknown, failures: number): Promise<void> {
     if (this.options.signal.aborted) return;
     if (!(error instanceof GatewayError)) throw error;
-    if (!error.retriable)
+    if (!error.retriable) {
       throw new GatewayError(
         `onDead in queue ${this.source.name} cannot read the dead letters: ${error.message}`,
         error.status,
         error.problem,
       );
+    }
     this.options.warn(`Cannot watch for dead jobs, and will try again: ${error}`);
     await backoff(failures, this.options.signal);
   }
@@ -156,10 +160,12 @@ export class LetterReader {
     for (const [part, lacks] of reductions(letter, task)) {
       try {
         await this.#acknowledge(message, callbackFor(template, this.source.name, part));
-        if (lacks)
+        if (lacks) {
           this.options.log(
-            `onDead for job ${letter.origin.partition}:${letter.origin.offset} of queue ${this.source.name} lacks the job's ${lacks}: ${rejection}`,
+            `onDead for job ${letter.origin.partition}:${letter.origin.offset} ` +
+              `of queue ${this.source.name} lacks the job's ${lacks}: ${rejection}`,
           );
+        }
         return;
       } catch (error) {
         if (!(error instanceof GatewayError && [400, 413].includes(error.status))) throw error;
@@ -180,12 +186,11 @@ export class LetterReader {
         : this.#acknowledge(message));
     } catch (error) {
       if (!(error instanceof DrmqError) || (error instanceof GatewayError && !error.status)) throw error;
-      const [delay_ms, reason] = [
-        Math.min(1000 * 2 ** message.delivery, DECLINE_MS_MAX),
-        Buffer.from(error.message).toString("utf8", 0, 1020),
-      ];
+      const delay_ms = Math.min(1000 * 2 ** message.delivery, DECLINE_MS_MAX);
+      const reason = Buffer.from(error.message).toString("utf8", 0, 1020);
       this.options.log(
-        `Cannot send onDead for letter ${message.partition}:${message.offset} of ${this.#topic}, which is due again in ${delay_ms / 1000} s: ${reason}`,
+        `Cannot send onDead for letter ${message.partition}:${message.offset} of ${this.#topic}, ` +
+          `which is due again in ${delay_ms / 1000} s: ${reason}`,
       );
       await this.#post("nack", message, { reason, delay_ms }, { "Drmq-Decline": "1", "Drmq-No-Breaker": "1" });
     }

@@ -21,8 +21,9 @@ class LocalRunner implements Runner {
 
   dispatch(): void {
     this.#turnEnd = performance.now() + AHEAD_MS;
-    for (let n = Math.min(this.capacity - this.#lanes, this.worker.waiting.length); n > 0; n--)
+    for (let n = Math.min(this.capacity - this.#lanes, this.worker.waiting.length); n > 0; n--) {
       this.#runJobs().catch(this.worker.abort);
+    }
   }
 
   sweep(now: number): void {

@@ -24,7 +24,10 @@ export type Order =
   | { stop: number; reason: string; readBy?: number }
   | { exit: true };
 
-/** From the child, on descriptor 4. "late" takes back a "start". "held up" declines an order to stop that was read after its `readBy`. */
+/**
+ * From the child, on descriptor 4. "late" takes back a "start". "held up" declines an order to stop that was read after
+ * its `readBy`.
+ */
 export type Report =
   | ["ready", Manifest]
   | ["start", ticket: number]

@@ -12,7 +12,7 @@ import type { Duplex } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { DrmqError } from "../base/errors.js";
 import { backoff } from "../base/gateway.js";
-import { RELEASE, failure } from "../jobs/job.js";
+import { type Outcome, RELEASE, failure } from "../jobs/job.js";
 import { DEFAULT_POLICY, type Policy } from "../jobs/policy.js";
 import { isStop } from "../jobs/programs.js";
 import { hasPrograms, killFamily } from "./family.js";
@@ -44,9 +44,9 @@ class Child {
   readonly orders: Duplex;
   readonly queued = new Map<number, { job: HeldJob; startBy: number }>(); // by ticket
   readonly running = new Map<number, HeldJob>();
-  isReady = false;
+  /** A retiring child gets no further jobs. A child can be killed in any phase. */
+  phase: "loading" | "serving" | "retiring" = "loading";
   started = 0;
-  isRetiring = false;
   isKilled = false;
   /** A job has stopped on request, but the programs that it started may not have. */
   hasLeftovers = false;
@@ -76,7 +76,7 @@ class Child {
   }
 
   get isAvailable(): boolean {
-    return this.isReady && !this.isRetiring && !this.isKilled;
+    return this.phase === "serving" && !this.isKilled;
   }
 
   send(order: Order): void {
@@ -164,14 +164,17 @@ export class Pool implements Runner {
     if (mayRun) return child.send({ jobs: [[ticket, job.source.name, job.message, entry.startBy]] });
     child.queued.delete(ticket);
     worker.finish(job, RELEASE);
-    if (child.isRetiring && child.load === 0) this.#retire(child);
+    if (child.phase === "retiring" && child.load === 0) this.#retire(child);
     this.dispatch();
   }
 
   sweep(now: number): void {
     for (const child of this.#children) {
       if (now > child.killAt) {
-        child.end ??= { reason: `took too long to ${child.isReady ? "exit" : "load the application"}`, ticket: null };
+        child.end ??= {
+          reason: `took too long to ${child.phase === "loading" ? "load the application" : "exit"}`,
+          ticket: null,
+        };
         child.kill();
       }
       if (now > child.stuckSince + STUCK_MS) {
@@ -213,8 +216,8 @@ export class Pool implements Runner {
     const timer = setTimeout(() => this.interrupt(), EXIT_MS);
     await Promise.all(
       [...this.#children].map((child) => {
-        if (child.isReady) this.#retire(child);
-        else child.kill();
+        if (child.phase === "loading") child.kill();
+        else this.#retire(child);
         return new Promise((resolve) => child.process.on("close", resolve));
       }),
     );
@@ -228,20 +231,20 @@ export class Pool implements Runner {
     readLines<Report>(child.process.stdio[4] as Duplex, (reports) => {
       child.stuckSince = Infinity;
       for (const report of reports) this.#handle(child, report);
-      if (child.started >= this.options.maxJobs) child.isRetiring = true;
-      if (child.isRetiring && child.load === 0) this.#retire(child);
+      if (child.started >= this.options.maxJobs) child.phase = "retiring";
+      if (child.phase === "retiring" && child.load === 0) this.#retire(child);
       this.dispatch();
     });
     child.process.on("close", (status, signal) => {
       this.#children.delete(child);
       this.#bury(child, signal ? `was killed by ${signal}` : `exited with status ${status}`);
-      if (child.started > 0 || child.isRetiring) this.#spawn(0);
+      if (child.started > 0 || child.phase === "retiring") this.#spawn(0);
       else void backoff(failures + 3, this.#closer.signal).then(() => this.#spawn(failures + 1));
     });
   }
 
   #retire(child: Child): void {
-    child.isRetiring = true;
+    child.phase = "retiring";
     child.killAt = Math.min(child.killAt, performance.now() + EXIT_MS);
     if (child.hasLeftovers) child.kill();
     else if (!child.orders.writableEnded) child.send({ exit: true });
@@ -251,7 +254,7 @@ export class Pool implements Runner {
   #handle(child: Child, report: Report): void {
     switch (report[0]) {
       case "ready":
-        child.isReady = true;
+        child.phase = "serving";
         this.#tasks = new Map(report[1].tasks);
         child.killAt = Infinity;
         this.#load?.resolve(report[1]);
@@ -270,43 +273,44 @@ export class Pool implements Runner {
         const job = child.running.get(report[1]);
         return job && this.worker?.progress(job, report[2]);
       }
-      case "stopping":
-        return void Object.assign(child.running.get(report[1])?.stop ?? {}, { isHeard: true });
+      case "stopping": {
+        const stop = child.running.get(report[1])?.stop;
+        if (stop) stop.isHeard = true;
+        return;
+      }
       case "held up": {
         const job = child.running.get(report[1]);
         if (!job || child.isKilled) return;
-        return void Object.assign(job, {
-          stop: undefined,
-          extendedUntil: performance.now() + Math.min(this.#policy(job).timeout ?? 0, GRACE_MS),
-        });
+        job.stop = undefined;
+        job.extendedUntil = performance.now() + Math.min(this.#policy(job).timeout ?? 0, GRACE_MS);
+        return;
       }
       case "late":
       case "end": {
         const job = child.running.get(report[1]);
         if (!job) return;
         child.running.delete(report[1]);
-        if (report[0] === "end" && (report[2].result || report[2].followUps)) this.#policy(job); // in case the gateway rejects them
-        if (report[0] === "end" && report[2].route === "release") {
-          child.hasLeftovers ||= hasPrograms(child.process.pid ?? NaN);
-          child.isRetiring ||= child.hasLeftovers;
-          return this.worker?.finish(
-            job,
-            failure(this.#policy(job), job.message, `The job ${job.stop?.reason}`),
-            report[3],
-          );
-        }
-        if (report[0] === "end") return this.worker?.finish(job, report[2], report[3]);
+        if (report[0] === "end") return this.#finish(child, job, report[2], report[3]);
         child.started--;
         return this.worker?.putBack([job]);
       }
       case "full":
-        child.isRetiring = true;
+        child.phase = "retiring";
         return this.options.log(
           `Process ${child.process.pid} uses ${Math.round(report[1] / 2 ** 20)}M of memory, and is replaced`,
         );
       case "exit":
         child.end ??= { reason: report[1], ticket: report[2] };
     }
+  }
+
+  #finish(child: Child, job: HeldJob, outcome: Outcome, ms: number): void {
+    if (outcome.result || outcome.followUps) this.#policy(job); // in case the gateway rejects them
+    if (outcome.route !== "release") return this.worker?.finish(job, outcome, ms);
+    // The job has stopped on request.
+    child.hasLeftovers ||= hasPrograms(child.process.pid ?? NaN);
+    if (child.hasLeftovers) child.phase = "retiring";
+    this.worker?.finish(job, failure(this.#policy(job), job.message, `The job ${job.stop?.reason}`), ms);
   }
 
   async #takeBack(child: Child): Promise<void> {
@@ -318,7 +322,7 @@ export class Pool implements Runner {
     for (const [ticket] of late) child.queued.delete(ticket);
     if (late.length > 0 && child.running.size === 0) child.stuckSince = Math.min(child.stuckSince, performance.now());
     this.worker?.putBack(late.map(([, { job }]) => job));
-    if (child.isRetiring && child.load === 0) this.#retire(child);
+    if (child.phase === "retiring" && child.load === 0) this.#retire(child);
     this.dispatch();
   }
 
@@ -336,22 +340,26 @@ export class Pool implements Runner {
         ? job.stop?.isHeard
         : child.running.size === 1 && ((ticket ?? own) === own || job.excuses >= EXCUSES_MAX);
       if (this.#isInterrupted || job.isCancelled) this.worker?.finish(job, RELEASE);
-      else if (isGuilty)
+      else if (isGuilty) {
         this.worker?.finish(job, {
           ...failure(this.#policy(job), job.message, text),
           isExcusable: !job.stop && isStop(exitCode, signalCode),
         });
-      else again.push(Object.assign(job, { isIsolated: !isCauseKnown || job.excuses > 0, excuses: job.excuses + 1 }));
+      } else {
+        job.isIsolated = !isCauseKnown || job.excuses > 0;
+        job.excuses++;
+        again.push(job);
+      }
     }
     const isExpected =
       this.#load ||
       this.#isInterrupted ||
       this.#closer.signal.aborted ||
       child.hasLeftovers ||
-      (child.isRetiring && child.process.exitCode === 0);
-    if (again.length > 0)
+      (child.phase === "retiring" && child.process.exitCode === 0);
+    if (again.length > 0) {
       this.options.log(`${text}\nThese jobs keep their attempt, and run again: ${again.join(", ")}`);
-    else if (child.running.size === 0 && !isExpected) this.options.log(text);
+    } else if (child.running.size === 0 && !isExpected) this.options.log(text);
     this.worker?.putBack([...again, ...[...child.queued.values()].map(({ job }) => job)]);
     child.queued.clear();
     this.dispatch();

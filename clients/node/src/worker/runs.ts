@@ -27,7 +27,8 @@ export function taskOf({ source, message }: HeldJob): string | undefined {
 }
 
 export function nameOf(job: HeldJob): string {
-  const [task, id] = [taskOf(job), job.message.id];
+  const task = taskOf(job);
+  const id = job.message.id;
   const names = [task && jsonOf(task).slice(1, -1), id && `id ${encode(id)}`].filter(Boolean).join(", ");
   return `${job.id} of queue ${job.source.name}${names && ` (${names})`}`;
 }
@@ -49,7 +50,10 @@ export function runsField(jobs: HeldJob[]): string {
     let task = job.source.taskAttempts ? (PLAIN_TASK.exec(value ?? "")?.[1] ?? jsonOf(taskOf(job))) : "null";
     let origin = typeof parent === "string" ? `job:${parent}` : "";
     if (task === "null") task = headerJson(named);
-    if (task === "null" && schedule) [task, origin] = [headerJson(schedule), "schedule"];
+    if (task === "null" && schedule) {
+      task = headerJson(schedule);
+      origin = "schedule";
+    }
     const times = job.begin < Infinity ? `${Math.round(epoch + job.begin)},${Math.round(job.ms * 1000)}` : "null,null";
     return `[${task},${due_at},${times}${origin && `,${jsonOf(origin)}`}]`;
   });
