@@ -6,8 +6,8 @@ const ERRORS_MAX = 6;
 const MORE = "\n  ...";
 const FRAME = /^\s+at /;
 const size = (text: string) => Buffer.byteLength(text);
-// A bundle has the application's frames in the same file, and no such directory.
-const OWN = /((?:file:\/\/)?\/[^(]*\/)reason\.js:/.exec(new Error().stack ?? "")?.[1];
+// The library's directory. A bundle has none, and has the application's frames in the same file.
+const OWN = /((?:file:\/\/)?\/[^(]*\/)jobs\/reason\.js:/.exec(new Error().stack ?? "")?.[1];
 
 /** Keeps both ends, because a long message often ends with its point. */
 function shorten(text: string, limit: number): string {
@@ -75,8 +75,8 @@ export function describe(error: unknown, limit: number): string {
   let room = Math.max((left * 2) / 3, left - size(ranked.map(({ frame }) => frame.text).join("")));
   for (const [done, part] of [...parts].sort((a, b) => size(a.head) - size(b.head)).entries()) {
     part.head = shorten(part.head, Math.floor(room / (parts.length - done)));
-    room = room - size(part.head);
-    left = left - size(part.head);
+    room -= size(part.head);
+    left -= size(part.head);
   }
   for (const { frame } of ranked.sort((a, b) => a.rank - b.rank)) frame.isKept = (left -= size(frame.text)) >= 0;
   return parts
