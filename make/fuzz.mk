@@ -42,7 +42,7 @@ $(F)/fuzz-sqs-attributes: $(F)/obj/drmq-gateway/sqs/attributes.o $(F)/obj/drmq-g
 $(F)/fuzz-sqs-request: $(F)/obj/drmq-gateway/sqs/request.o $(F)/obj/drmq-gateway/sqs/message.o
 $(F)/fuzz-apply: $(apply_parser:%=$(F)/%)
 $(F)/fuzz-mirror-file: $(F)/obj/drmq-mirror/config.o
-$(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o $(F)/obj/drmq-recv/argument-use.o
+$(F)/fuzz-worker-file: $(F)/obj/drmq-recv/worker-file.o $(F)/obj/drmq-recv/commands/argument-use.o
 $(F)/fuzz-mirror-properties $(F)/fuzz-mirror-response: $(mirror_parsers:%=$(F)/%)
 
 .PHONY: fuzz fuzzers

@@ -26,8 +26,8 @@ $(B)/tests/unit/raft/test-raft-random $(B)/tests/unit/log/test-commit-journal $(
 # A part of a tool, whose nodes the test makes up.
 $(B)/tests/unit/tools/test-gather: $(B)/obj/drmqctl/gather.o $(B)/obj/drmqctl/members.o
 $(B)/tests/unit/tools/test-bench: $(call objects,drmq-bench/audit.c drmq-bench/samples.c)
-$(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/subscription.o
-$(B)/tests/unit/tools/test-prefetch: $(B)/obj/drmq-recv/prefetch.o
+$(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/read/subscription.o
+$(B)/tests/unit/tools/test-prefetch: $(B)/obj/drmq-recv/groups/prefetch.o
 $(B)/tests/unit/tools/test-pool: $(call objects,drmq-gateway/server/pool.c drmq-gateway/backend/credential.c drmq-gateway/backend/packed-token.c)
 $(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
@@ -41,7 +41,7 @@ $(B)/tests/unit/tools/test-live $(B)/tests/unit/tools/test-credential $(B)/tests
 $(B)/tests/unit/tools/test-sqs-message $(B)/tests/fuzz/replay-sqs-request: $(call objects,drmq-gateway/sqs/request.c drmq-gateway/sqs/message.c)
 $(B)/tests/unit/tools/test-live: $(call objects,$(addprefix drmq-gateway/live/live-,health.c merge.c probe.c))
 $(B)/tests/fuzz/replay-mirror-file: $(B)/obj/drmq-mirror/config.o
-$(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(call objects,drmq-recv/worker-file.c drmq-recv/argument-use.c)
+$(B)/tests/unit/tools/test-worker-file $(B)/tests/fuzz/replay-worker-file: $(call objects,drmq-recv/worker-file.c drmq-recv/commands/argument-use.c)
 apply_parser := $(patsubst %,obj/drmqctl/%.o,apply/items apply/parse topics/topic-settings)
 $(B)/tests/unit/tools/test-apply-format $(B)/tests/fuzz/replay-apply: $(apply_parser:%=$(B)/%)
 mirror_parsers := $(patsubst %,obj/drmq-mirror/kafka/%.o,properties records settings wire)

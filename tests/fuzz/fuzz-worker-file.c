@@ -4,7 +4,7 @@
  * also scanned as its command. */
 
 #include "base/alloc.h"
-#include "drmq-recv/argument-use.h"
+#include "drmq-recv/commands/argument-use.h"
 #include "drmq-recv/worker-file.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);

@@ -8,7 +8,7 @@ exempt=tests/lint/tidy-exempt.txt
 
 # The path that a file had in the first release, which had no subfolders in these places and no lib/input.
 released_paths() {
-        sed -E '/^#/d; s#^(drmqd/core|drmqctl|lib/[a-z]+|tests/fuzz|tests/sim|tests/unit)/.+/#\1/#; s#^lib/input/#drmq-send/#' | sort
+        sed -E '/^#/d; s#^(drmqd/core|drmqctl|drmq-recv|lib/[a-z]+|tests/fuzz|tests/sim|tests/unit)/.+/#\1/#; s#^lib/input/#drmq-send/#' | sort
 }
 
 grep -v '^#' "$exempt" | grep -vxFf <(files '*.[ch]') | sed 's/$/ is exempt but does not exist/' |

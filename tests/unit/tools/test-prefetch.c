@@ -2,7 +2,7 @@
 
 /* The window of an --exec worker follows the speed of its commands. */
 
-#include "drmq-recv/prefetch.h"
+#include "drmq-recv/groups/prefetch.h"
 
 #include "api/jobs/results.h"
 #include "tests/lib/test.h"

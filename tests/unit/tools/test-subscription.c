@@ -3,13 +3,13 @@
 /* When a member of a group looks for topics that are still to come. The cluster is made up here, behind
  * the functions of drmq.h that it is asked with, and so is the time that they take. */
 
-#include "drmq-recv/subscription.h"
+#include "drmq-recv/read/subscription.h"
 
 #include <time.h>
 
 #include "api/shards.h"
 #include "cli/connect.h"
-#include "drmq-recv/last.h"
+#include "drmq-recv/read/last.h"
 #include "tests/lib/test.h"
 
 static usec_t passed_usec = USEC_PER_HOUR;

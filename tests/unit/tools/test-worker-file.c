@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/random.h"
-#include "drmq-recv/argument-use.h"
+#include "drmq-recv/commands/argument-use.h"
 #include "drmq-recv/worker-file.h"
 #include "tests/lib/test.h"
 

@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* Starts commands. This is done thousands of times a second: posix_spawn(3) copies no page tables. */
+
+#include "drmq-recv/commands/command.h"
+
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "base/alloc.h"
+#include "base/fs.h"
+
+/* The kernel's limit for one argument, with its NUL, if pages have 4 KiB. */
+#define ARGUMENT_BYTES_MAX ((size_t) 128 << 10)
+
+int command_init(struct command *c, const char *text, enum feed feed, const sigset_t *mask) {
+        sigset_t defaults;
+
+        assert(c);
+        assert(text);
+        assert(mask);
+
+        *c = (struct command){ .argv = { (char *) "sh",
+                                         (char *) "-c",
+                                         (char *) text,
+                                         feed == FEED_ARG ? (char *) "sh" : NULL },
+                               .feed = feed };
+        if (environment_init(&c->environment,
+                             strlen(text) + (feed == FEED_ARG ? ARGUMENT_BYTES_MAX : 0)) < 0)
+                return -ENOMEM;
+
+        /* Handlers end with exec; what is ignored would stay so. */
+        (void) sigemptyset(&defaults);
+        (void) sigaddset(&defaults, SIGPIPE);
+        if (posix_spawnattr_init(&c->attributes) != 0 ||
+            posix_spawnattr_setsigdefault(&c->attributes, &defaults) != 0 ||
+            posix_spawnattr_setsigmask(&c->attributes, mask) != 0 ||
+            posix_spawnattr_setpgroup(&c->attributes, 0) != 0 ||
+            posix_spawnattr_setflags(&c->attributes,
+                                     POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK |
+                                             POSIX_SPAWN_SETPGROUP) != 0)
+                return -ENOMEM;
+        return 0;
+}
+
+void command_done(struct command *c) {
+        if (!c->environment.variables)
+                return;
+        (void) posix_spawnattr_destroy(&c->attributes);
+        environment_done(&c->environment);
+}
+
+/* The value as a file that is read from its beginning. Return: a descriptor, new; negative errno. */
+static int open_value(const void *p, size_t n) {
+        _cleanup_(fd_closep) int fd = -EBADF;
+        size_t done = 0;
+
+        fd = memfd_create("drmq-message", MFD_CLOEXEC);
+        if (fd < 0)
+                return -errno;
+        while (done < n) {
+                ssize_t k = pwrite(fd, (const char *) p + done, n - done, (off_t) done);
+
+                if (k < 0 && errno == EINTR)
+                        continue;
+                if (k <= 0)
+                        return k < 0 ? -errno : -EIO;
+                done += (size_t) k;
+        }
+        return TAKE_FD(fd);
+}
+
+static int spawn(struct command *c, int input, int output, int error, pid_t *ret) {
+        posix_spawn_file_actions_t actions;
+        int r;
+
+        r = posix_spawn_file_actions_init(&actions);
+        if (r != 0)
+                return -r;
+        r = posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
+        if (r == 0)
+                r = posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
+        if (r == 0)
+                r = posix_spawn_file_actions_adddup2(&actions, error, STDERR_FILENO);
+        if (r == 0)
+                r = posix_spawn(ret,
+                                "/bin/sh",
+                                &actions,
+                                &c->attributes,
+                                c->argv,
+                                c->environment.variables);
+        (void) posix_spawn_file_actions_destroy(&actions);
+        return -r;
+}
+
+int command_start(struct command *c,
+                  const struct shown *m,
+                  const struct attempt *a,
+                  int error_fd,
+                  pid_t *ret_pid,
+                  int *ret_output) {
+        _cleanup_(fd_closep) int input = -EBADF, reader = -EBADF, writer = -EBADF;
+        _cleanup_(mem_freep) char *argument = NULL;
+        int fds[2], r;
+
+        assert(c);
+        assert(m);
+        assert(ret_pid);
+        assert(ret_output);
+
+        if (c->feed == FEED_ARG) {
+                if (m->n_value >= ARGUMENT_BYTES_MAX)
+                        return -E2BIG;
+                c->argv[4] = argument =
+                        mem_asprintf("%.*s", (int) m->n_value, (const char *) m->value ?: "");
+                if (!argument || strlen(argument) < m->n_value)
+                        return argument ? -EILSEQ : -ENOMEM;
+        }
+        r = environment_set(&c->environment, m, a);
+        if (r < 0)
+                return r;
+
+        input = open_value(m->value, c->feed == FEED_ARG ? 0 : m->n_value);
+        if (input < 0)
+                return input;
+        if (c->feed == FEED_LINE &&
+            (m->n_value == 0 || ((const char *) m->value)[m->n_value - 1] != '\n') &&
+            pwrite(input, "\n", 1, (off_t) m->n_value) < 0)
+                return -errno;
+        if (pipe2(fds, O_CLOEXEC) < 0)
+                return -errno;
+        reader = fds[0];
+        writer = fds[1];
+        if (fcntl(reader, F_SETFL, O_NONBLOCK) < 0)
+                return -errno;
+
+        r = spawn(c, input, writer, error_fd, ret_pid);
+        if (r < 0)
+                return r;
+        *ret_output = TAKE_FD(reader);
+        return 0;
+}

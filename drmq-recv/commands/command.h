@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * What --exec runs: /bin/sh -c COMMAND, for a message. The value is on standard input, a file of its own
+ * in memory: so a command that does not read it is nobody's business, and nobody has to feed it. The rest
+ * is in the environment, see environment.h.
+ */
+
+#include <signal.h>
+#include <spawn.h>
+
+#include "drmq-recv/commands/environment.h"
+
+/* How the command gets the value; see --feed. */
+enum feed { FEED_RAW, FEED_LINE, FEED_ARG };
+
+struct command {
+        char *argv[6]; /* argv[2]: borrowed */
+        enum feed feed;
+        struct environment environment;
+        posix_spawnattr_t attributes;
+};
+
+/* @text: borrows for the life of the command. @mask: signals that it begins with blocked. Return: 0;
+ * -ENOMEM. */
+int command_init(struct command *c, const char *text, enum feed feed, const sigset_t *mask);
+void command_done(struct command *c);
+
+/**
+ * command_start() - run it for a message
+ * @error_fd:   becomes its standard error; borrowed
+ * @ret_output: what it prints can be read here; never waits. Returns new: close(2)
+ *
+ * It leads a process group of its own, so that a signal reaches all that it has started, and none that
+ * is typed at the terminal does.
+ *
+ * Return: 0; -EAGAIN there are as many processes as may be; what else posix_spawn(3), memfd_create(2)
+ * and pipe(2) say. With FEED_ARG: -EILSEQ the value contains NUL; -E2BIG it is too long.
+ */
+int command_start(struct command *c,
+                  const struct shown *m,
+                  const struct attempt *a,
+                  int error_fd,
+                  pid_t *ret_pid,
+                  int *ret_output);
