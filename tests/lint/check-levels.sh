@@ -10,7 +10,7 @@ floor=$(sed -n 's/^#define FEATURE_LEVEL_FLOOR \([0-9]*\)u$/\1/p' lib/base/featu
 readers='lib/offline/[a-z-]+|lib/state/cluster/review|lib/state/topics/(deletions|policy)|drmq-snapshot/restore|drmqd/core/conn/forgers'
 # These keep a node or a client away from data below the floor.
 guards='lib/base/feature-level|lib/client/call|drmqd/config-load|drmqd/core/(node/level|cluster/floor|cluster/birth|peering|peer/handshake'
-guards+='|front/dispatch|report/health|service/topics|kafka/apis|shard/cleaner/cleaner-grouping)'
+guards+='|front/dispatch|report/health|service/topics-metadata|kafka/apis|shard/cleaner/cleaner-grouping)'
 
 # Prints FILE: LINE for each line of the product's C code, without comments and strings.
 # shellcheck disable=SC2016 # Perl

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The rules for node IDs and for the size of a cluster. They are pure; decide.c applies them. */
+/* The rules for node IDs and for the size of a cluster. They are pure; decide-nodes.c and decide-join.c apply them. */
 
 #include "state/cluster/cluster.h"
 

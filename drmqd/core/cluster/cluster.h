@@ -20,7 +20,7 @@ void cluster_on_shard_changed(struct broker *b, struct shard *s, unsigned change
 /* What the metadata shard says may be different: at the end of every event. */
 void cluster_settle(struct broker *b);
 
-/* decide.c */
+/* decide.c and decide-*.c */
 /* Decides what is to follow from what is so, where this node is to. */
 void decide_what_follows(struct broker *b);
 /* Whether a majority is up of the nodes that a shard is to have. */

@@ -3,7 +3,7 @@
 
 /*
  * Raises the data of an older release to FEATURE_LEVEL_FLOOR before the node serves it. The handshake admits only
- * nodes that offer that level, so a majority is enough. Higher levels wait for all nodes (decide.c).
+ * nodes that offer that level, so a majority is enough. Higher levels wait for all nodes (decide-plan.c).
  *
  *  F1  A leader of shard 0 that finds a lower level logs the floor as its first entry.
  *  F2  No shard of a node is writable until that node has applied the entry.

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Who leads a shard hands it over because somebody asks for it, and answers when it is done. That it
- * is to stay so is a preference, which shard 0's leader decides (decide.c). */
+ * is to stay so is a preference, which shard 0's leader decides (decide-shards.c). */
 #include <inttypes.h>
 
 #include "base/alloc.h"

@@ -101,9 +101,11 @@ void job_calls_free(struct broker *b);
 void offsets_free_all(struct broker *b);
 void purges_free_all(struct broker *b);
 
-/* topics.c */
+/* topics-drop.c */
 /* Drops, on the data shard, what shard 0 no longer knows: a delete that a crash interrupted. */
 int topics_reconcile(struct broker *b);
 /* After every event: what was deleted on shard 0 goes from the shards that are led here. */
 void topics_settle(struct broker *b);
+
+/* topics.c */
 void topics_free_all(struct broker *b);

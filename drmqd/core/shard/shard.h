@@ -250,7 +250,7 @@ struct shard {
                 member_watches; /* when a member of a group has something to be sent, by its id */
         struct coordinator *coordinator; /* the broker's */
         struct enforcer *enforcer;       /* the broker's; NULL on shard 0 */
-        bool is_dropping; /* service/topics.c: more partitions follow those in flight */
+        bool is_dropping; /* in topics-drop.c: more partitions follow those in flight */
         struct settings_sync *settings; /* the broker's; NULL on shard 0 */
         struct receivers *receivers;    /* the broker's; NULL until the first receive */
         struct slots *slots;            /* the broker's; NULL on shard 0 */
