@@ -41,15 +41,21 @@ def parse(module: str) -> ast.Module:
     return ast.parse((PACKAGE / f"{module}.py").read_text())
 
 
+def targets(node: ast.Assign | ast.AnnAssign | ast.TypeAlias) -> list[ast.expr]:
+    if isinstance(node, ast.Assign):
+        return node.targets
+    return [node.name if isinstance(node, ast.TypeAlias) else node.target]
+
+
 def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, ast.stmt, str]]:
     """Yields each name that the statements define, with its docstring. That of a variable follows its assignment."""
     for node, after in zip(body, [*body[1:], None]):
         if isinstance(node, (*FUNCTIONS, ast.ClassDef)) and not prefix:
             yield node.name, node, ast.get_docstring(node) or ""
             yield from definitions(node.body, "self.") if isinstance(node, FUNCTIONS) else ()
-        elif isinstance(node, (ast.Assign, ast.AnnAssign)):
+        elif isinstance(node, (ast.Assign, ast.AnnAssign, ast.TypeAlias)):
             text = after.value.value if isinstance(after, ast.Expr) and isinstance(after.value, ast.Constant) else ""
-            for target in node.targets if isinstance(node, ast.Assign) else [node.target]:
+            for target in targets(node):
                 for name in re.findall(rf"(?:^\(?|, ){re.escape(prefix)}(\w+)(?=[,)]|$)", ast.unparse(target)):
                     yield name, node, inspect.cleandoc(str(text))
 
@@ -63,6 +69,8 @@ def home(module: str, name: str) -> str | None:
 
 
 def signature(name: str, node: ast.stmt) -> str:
+    if parameters := getattr(node, "type_params", None):
+        name += f"[{', '.join(map(ast.unparse, parameters))}]"
     if isinstance(node, ast.ClassDef):
         return f"class {name}({', '.join(map(ast.unparse, node.bases + node.keywords))})".removesuffix("()")
     if not isinstance(node, FUNCTIONS):
@@ -70,14 +78,14 @@ def signature(name: str, node: ast.stmt) -> str:
         if "self." not in text:
             return f"{name} = {ast.unparse(node.value)}" if isinstance(node, ast.Assign) else text
         return f"{name}: {ast.unparse(node.annotation)}" if isinstance(node, ast.AnnAssign) else ""
-    result = ast.unparse(node.returns).strip("'") if node.returns else "Any"
+    result = ast.unparse(node.returns) if node.returns else "Any"
     if any(ast.unparse(decorator).endswith("property") for decorator in node.decorator_list):
         return f"{name}: {result}"
     parts: list[str] = []
     for part in re.sub(r"^self\b(, /)?(, )?(?!:)", "", ast.unparse(node.args)).split(", "):
         is_nested = parts and sum(map(parts[-1].count, "[(")) > sum(map(parts[-1].count, "])"))
         parts.append(f"{parts.pop()}, {part}" if is_nested else part)
-    parts = [re.sub(r": '(.*?)'", r": \1", part).replace("=", " = ", 1) for part in parts if not part.startswith("_")]
+    parts = [part.replace("=", " = ", 1) for part in parts if not part.startswith("_")]
     start = f"{'async ' * isinstance(node, ast.AsyncFunctionDef)}def {name}("
     line = f"{start}{', '.join(parts)}) -> {result}"
     return line if len(line) <= WIDTH else start + "".join(f"\n    {part}," for part in parts) + f"\n) -> {result}"

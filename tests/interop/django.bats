@@ -49,21 +49,8 @@ start_shop() {
         check plain_job
 }
 
-contract() { # PYTHON [DIRECTORY OF django-tasks]
-        PYTHONPATH=${2:-}:$root/clients/python:$root/tests/lib timeout 900 "$1" -m pytest -q -p drmq.pytest_plugin -p no:cacheprovider \
-                "$root/tests/clients/outbox/test_django.py" 3>&-
-}
-
-@test "the back end keeps Django's contract with each version of django-tasks, and with Django 6" {
-        for backport in "$installed"/django-tasks/*; do
-                contract "$installed/django/bin/python" "$backport"
-        done
-        contract "$installed/django6/bin/python"
-        TASKS_API=django_tasks contract "$installed/django6/bin/python" "$installed/django-tasks/0.9.0"
-}
-
-@test "enqueue accepts the deferred annotations of the newest Python" {
-        "$installed/django6/bin/python" - <<'END'
+@test "enqueue accepts deferred annotations" {
+        "$python" - <<'END'
 import django.conf, django.tasks, drmq.testing
 django.conf.settings.configure(TASKS={"default": {"BACKEND": "drmq.django.Backend"}})
 @django.tasks.task

@@ -16,22 +16,15 @@ tar -xf build/interop/registry/*.tar.gz -C build/interop/registry
 tests/lib/fetch-jars.sh tests/interop/jars/keycloak.pom.xml build/interop/keycloak
 tests/containers/fetch-tools.sh build/containers
 
-make_venv() { # NAME PYTHON DIRECTORY
-        local requirements=tests/interop/$3/requirements.txt out=build/interop/$1
+make_venv() { # NAME
+        local requirements=tests/interop/$1/requirements.txt out=build/interop/$1
 
         ! cmp -s "$requirements" "$out/requirements.txt" || return 0
-        "$2" -m venv --clear "$out"
+        python3 -m venv --clear "$out"
         "$out/bin/pip" install --quiet --disable-pip-version-check -r "$requirements"
         cp "$requirements" "$out/"
 }
-make_venv python python3 python
-make_venv django6 python3 django
-# Debian 12's Python gets Django 5.2, which needs the backport of the tasks API.
-make_venv django /usr/bin/python3 django
-
-for version in 0.9.0 0.10.0 0.11.0 0.12.0; do
-        [ -d build/interop/django-tasks/$version ] || build/interop/django/bin/pip install --quiet --disable-pip-version-check \
-                --target build/interop/django-tasks/$version --no-deps django-tasks==$version django-stubs-ext==6.1.4
-done
+make_venv python
+make_venv django
 
 go build -C tests/interop/go -o "$PWD/build/interop/bin/" ./...

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Callable, Container, Coroutine, Itera
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Concatenate, Generic, NamedTuple, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Concatenate, NamedTuple, Protocol, cast, overload
 
 from . import _batch, _hooks, _loop, _orm, _outbox, _sqlalchemy, _threads, _trace
 from ._batch import STARTER, Batch, OutboxBatch
@@ -45,28 +45,12 @@ OUTBOX_POLL_SECONDS = 0.05
 IN_OUTBOX = "It is still in the outbox, or its transaction has not committed"
 OWN_NAME = "Give each its own, with app.task(name=...)"
 
-P = ParamSpec("P")
-Q = ParamSpec("Q")
-R = TypeVar("R")
-T = TypeVar("T")
-BeforeJob = TypeVar("BeforeJob", bound=Callable[[Job], object])
-"""A hook for `App.before_job`."""
-AfterJob = TypeVar("AfterJob", bound=Callable[[Job, BaseException | None], object])
-"""A hook for `App.after_job`."""
-AroundJob = TypeVar("AroundJob", bound=Callable[[Job], Iterator[object] | AsyncIterator[object]])
-"""A hook for `App.around_job`."""
-ProcessHook = TypeVar("ProcessHook", bound=Callable[[], object])
-"""A hook for `App.on_process_start` or `App.on_process_stop`."""
-BeforeSend = TypeVar("BeforeSend", bound=Callable[[str, dict[str, str]], object])
-"""A hook for `App.before_send`."""
-Callback = Callable[[Batch[R]], object]
+type Callback[R] = Callable[[Batch[R]], object]
 """A task that takes a batch that has ended."""
-DeadCallback = TypeVar("DeadCallback", bound=Callable[[DeadJob], object])
-"""A task that takes a `DeadJob`."""
 
 
 @dataclass(frozen=True)
-class SentTask(SentJob, Generic[R]):
+class SentTask[R](SentJob):
     """A sent job whose result has the type that the task returns."""
 
     _codec: Codec | Typed = field(default_factory=Codec, repr=False, compare=False)
@@ -169,7 +153,7 @@ class SentTask(SentJob, Generic[R]):
         return cast(R, self._codec.unpack(await super().result_async(timeout)))
 
 
-class Task(Generic[P, R]):
+class Task[**P, R]:
     """A function that workers can run. A direct call runs it in the caller, without sending a job.
 
     Attributes:
@@ -180,7 +164,7 @@ class Task(Generic[P, R]):
     """
 
     def __init__(
-        self, app: "App", function: Callable[..., Any], name: str, queue: str, policy: Policy, options: dict[str, Any]
+        self, app: App, function: Callable[..., Any], name: str, queue: str, policy: Policy, options: dict[str, Any]
     ) -> None:
         """:meta private:"""
         functools.update_wrapper(self, function)
@@ -197,7 +181,7 @@ class Task(Generic[P, R]):
     def __reduce__(self) -> str:
         return self.function.__qualname__  # a process pool finds it by name, as it does a function
 
-    def __copy__(self) -> "Task[P, R]":
+    def __copy__(self) -> Task[P, R]:
         task: Task[P, R] = object.__new__(Task)
         vars(task).update(vars(self))
         return task
@@ -214,7 +198,7 @@ class Task(Generic[P, R]):
         until_finished: bool | None = None, start_at: datetime | None = None,
         expires: Duration | datetime | None = None, connection: object = None, replace: bool | None = None,
         max_wait: Duration | None = None, queue: str | None = None,
-    ) -> "Task[P, R]":
+    ) -> Task[P, R]:
         """Returns a copy that sends with these options of `Queue.send`.
 
         With a `connection` of SQLAlchemy, psycopg, asyncpg or Django, the job is an outbox row in its transaction.
@@ -248,11 +232,11 @@ class Task(Generic[P, R]):
         data = self._data(args, kwargs)
         return (await self._in_thread(lambda task: task._send([data])))[0]
 
-    async def send_many_async(self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
+    async def send_many_async[T](self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
         """Like `send_many`, for a coroutine."""
         return await cast(Task[..., R], self)._in_thread(lambda task: task.send_many(items))
 
-    async def batch_async(
+    async def batch_async[T](
         self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
         on_failure: Callback[R] | None = None, id: Id | None = None,
     ) -> Batch[R]:
@@ -260,12 +244,12 @@ class Task(Generic[P, R]):
         task = cast(Task[..., R], self)
         return await task._in_thread(lambda same: same.batch(items, then=then, on_failure=on_failure, id=id))
 
-    async def _in_thread(self, function: "Callable[[Task[..., R]], T]") -> T:
+    async def _in_thread[T](self, function: Callable[[Task[..., R]], T]) -> T:
         connection = _sqlalchemy.unscoped(self._options.get("connection"))
         task = self if connection is None else self.options(connection=connection)
         return await self.app._in_thread(lambda: function(task), connection, self.app.queue(self.queue))
 
-    def send_many(self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
+    def send_many[T](self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
         """Sends one job for each item, with few requests. `Queue.send_many` explains how to resume after an error."""
         task = cast(Task[..., R], self)
         return task._send(list(task._each(items)))
@@ -276,7 +260,7 @@ class Task(Generic[P, R]):
         job = current_job(), self.name, self._data(args, kwargs), self._send_options()
         self._follow_commit(self.app.queue(self.queue)._chain, *job)
 
-    def batch(
+    def batch[T](
         self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
         on_failure: Callback[R] | None = None, id: Id | None = None,
     ) -> Batch[R]:
@@ -298,7 +282,7 @@ class Task(Generic[P, R]):
         [starter] = task.app._starter(task.queue, options)._send([{"task": STARTER, "args": args}])
         return OutboxBatch(starter, len(items), task._result.unpack)
 
-    def chain_batch(
+    def chain_batch[T](
         self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
         on_failure: Callback[R] | None = None,
     ) -> None:
@@ -309,9 +293,9 @@ class Task(Generic[P, R]):
         task._reject_connection()
         task._follow_commit(parent._add_follow_up, "batches", task._upload(items, then, on_failure, fields))
 
-    def bind(  # type: ignore[misc]
+    def bind[T, **Q](  # type: ignore[misc]
         self: Callable[Concatenate[Batch[T], Q], object], /, *args: Q.args, **kwargs: Q.kwargs
-    ) -> "Task[[Batch[T]], R]":
+    ) -> Task[[Batch[T]], R]:
         """Returns a callback for a batch, which gets these arguments after the batch."""
         task = copy.copy(cast(Task[..., R], self))
         if task._bound[0] or task._bound[1].keys() - kwargs.keys():
@@ -405,8 +389,8 @@ class Task(Generic[P, R]):
         except InvalidValue as error:
             raise PermanentFailure(f"Invalid argument {error}") from None
 
-    def _listed(self, items: Iterable[T]) -> Iterable[T]:
-        if isinstance(items, str | bytes | dict):
+    def _listed[T](self, items: Iterable[T]) -> Iterable[T]:
+        if isinstance(items, str | bytes | dict | frozendict):
             raise TypeError("The items must be a list or another iterable, with one item for each job")
         if "id" in self._options:
             raise ValueError("Several jobs cannot share one id")
@@ -508,9 +492,9 @@ class Decorator(Protocol):
     """The result of `App.task` with options. It turns a function into a `Task`."""
 
     @overload
-    def __call__(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, R]: ...
+    def __call__[**P, R](self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, R]: ...
     @overload
-    def __call__(self, function: Callable[P, R], /) -> Task[P, R]: ...
+    def __call__[**P, R](self, function: Callable[P, R], /) -> Task[P, R]: ...
 
 
 def name_of(function: Callable[..., Any]) -> str:
@@ -578,9 +562,9 @@ class App:
         self._before_send: list[Callable[[str, dict[str, str]], object]] = []
 
     @overload
-    def task(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, R]: ...
+    def task[**P, R](self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, R]: ...
     @overload
-    def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
+    def task[**P, R](self, function: Callable[P, R], /) -> Task[P, R]: ...
 
     @overload
     def task(
@@ -664,7 +648,7 @@ class App:
             log.warning("Two functions have the task name %s, and only the later can be sent. %s", task.name, OWN_NAME)
         self._definitions[task.name] = new
 
-    def on_dead(self, callback: DeadCallback) -> DeadCallback:
+    def on_dead[F: Callable[[DeadJob], object]](self, callback: F) -> F:
         """Names the task that gets a `DeadJob` when a job becomes a dead letter, unless its task has its own `on_dead`.
 
         It does not apply to the callbacks themselves. As a decorator, it goes above `@app.task`.
@@ -672,11 +656,13 @@ class App:
         self._on_dead.set(None, callback)
         return callback
 
-    def register_type(self, name: str, cls: type[T], encode: Callable[[T], object], decode: Callable[[Any], T]) -> None:
+    def register_type[T](
+        self, name: str, cls: type[T], encode: Callable[[T], object], decode: Callable[[Any], T]
+    ) -> None:
         """Allows a class in arguments and results. Senders and workers must register it under the same name."""
         self._codec.register(name, cls, encode, decode)
 
-    def before_job(self, hook: BeforeJob) -> BeforeJob:
+    def before_job[F: Callable[[Job], object]](self, hook: F) -> F:
         """Adds a hook that gets the `Job` before each attempt.
 
         The hook runs in the handler's process. If it raises, the attempt fails.
@@ -684,7 +670,7 @@ class App:
         self._before_job.append(hook)
         return hook
 
-    def after_job(self, hook: AfterJob) -> AfterJob:
+    def after_job[F: Callable[[Job, BaseException | None], object]](self, hook: F) -> F:
         """Adds a hook that gets the `Job` after each attempt.
 
         The hook also gets the handler's exception, or None. If it raises, that is only logged.
@@ -692,7 +678,7 @@ class App:
         self._after_job.insert(0, hook)
         return hook
 
-    def around_job(self, hook: AroundJob) -> AroundJob:
+    def around_job[F: Callable[[Job], Iterator[object] | AsyncIterator[object]]](self, hook: F) -> F:
         """Adds a hook that surrounds each attempt, for example with a transaction or a lock.
 
         The hook is a plain or an async generator. The handler runs at its `yield`, which raises its errors.
@@ -700,17 +686,17 @@ class App:
         self._around_job.append(_hooks.around(hook))
         return hook
 
-    def on_process_start(self, hook: ProcessHook) -> ProcessHook:
+    def on_process_start[F: Callable[[], object]](self, hook: F) -> F:
         """The hook runs in each child of a worker, before any job. If it raises, the app has failed to load."""
         self._process_hooks.on_start.append(hook)
         return hook
 
-    def on_process_stop(self, hook: ProcessHook) -> ProcessHook:
+    def on_process_stop[F: Callable[[], object]](self, hook: F) -> F:
         """The hook runs when a child stops or is replaced, unless it is killed. If it raises, that is only logged."""
         self._process_hooks.on_stop.append(hook)
         return hook
 
-    def before_send(self, hook: BeforeSend) -> BeforeSend:
+    def before_send[F: Callable[[str, dict[str, str]], object]](self, hook: F) -> F:
         """Adds a hook that runs in the sender before jobs are sent.
 
         The hook gets the task's name and the headers, which it may change.
@@ -785,7 +771,7 @@ class App:
                 log.warning("This worker ignores the limits of queue %s, because no task uses that queue", name)
         return self._limits
 
-    def _in_outbox(self, sent: SentTask[R], jobs: list[NewJob], ids: list[str]) -> list[SentTask[R]]:
+    def _in_outbox[R](self, sent: SentTask[R], jobs: list[NewJob], ids: list[str]) -> list[SentTask[R]]:
         """Returns a copy of `sent` for each row."""
         assert self._outbox
         return [
@@ -807,7 +793,7 @@ class App:
     def _after_commit(self, function: Callable[[], None]) -> None:
         function()
 
-    async def _in_thread(self, function: Callable[[], T], connection: object, queue: Queue) -> T:
+    async def _in_thread[T](self, function: Callable[[], T], connection: object, queue: Queue) -> T:
         if connection is None or connection is False:
             return await queue._in_thread(function)
         return await _threads.in_thread(function, _threads.DATABASE)

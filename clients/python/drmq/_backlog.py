@@ -5,23 +5,21 @@ import json
 import time
 from collections import deque
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._job import Job
 from ._values import BATCH_HEADER, KEEP_HEADER, SUMMARY_HEADER, encode
-
-if TYPE_CHECKING:
-    from ._capture import CapturedJob
+lazy from ._capture import CapturedJob
 
 
 @dataclass(eq=False)
 class Entry:
-    job: "CapturedJob"
+    job: CapturedJob
     offset: int
     attempt: int = 1
     snoozes: int = 0
     headers: dict[str, str] = field(default_factory=dict)  # those that the cluster would add
-    batch: "OpenBatch | None" = None
+    batch: OpenBatch | None = None
     result: dict[str, Any] | None = None  # as the gateway reports it, once the job has ended
     error: str | None = None  # of the last attempt that failed
     running: Job | None = None

@@ -9,7 +9,7 @@ import math
 import time
 import uuid
 from collections.abc import Callable, Container, Iterable, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from ._errors import Error, GatewayError, JobFailed, NoResult, PermanentFailure, ResultTimeout
@@ -20,8 +20,6 @@ from ._values import Duration, encode
 
 STARTER = "drmq.batch"  # the task that every worker has, with which a batch passes through the outbox
 STARTER_KEY = "drmq-outbox:"  # all users share the idempotency keys with this prefix
-
-R_co = TypeVar("R_co", covariant=True)
 
 
 def post(queue: Queue, route: str, body: str, key: str | None = None) -> dict[str, Any]:
@@ -61,7 +59,7 @@ def run_starter(queue: Queue, served: Container[str], key: str, text: str) -> st
         raise
 
 
-class Batch(Generic[R_co]):
+class Batch[R]:
     """The jobs that `Task.batch` has sent together. `refresh` and `wait` update the state and the counts.
 
     Attributes:
@@ -91,12 +89,12 @@ class Batch(Generic[R_co]):
         for name in summary.keys() & {"total", "pending", "succeeded", "failed"}:
             setattr(self, name, summary[name])
 
-    def refresh(self) -> "Batch[R_co]":
+    def refresh(self) -> Batch[R]:
         """Reads the current state and counts, and returns this batch."""
         self._update(self.queue._request("GET", self._path))
         return self
 
-    def wait(self, timeout: Duration | None = None) -> "Batch[R_co]":
+    def wait(self, timeout: Duration | None = None) -> Batch[R]:
         """Returns when all jobs have ended, also if some have failed. Raises ResultTimeout or GatewayError."""
         deadline = deadline_of(timeout)
         while self.state not in ("succeeded", "failed"):
@@ -133,14 +131,14 @@ class Batch(Generic[R_co]):
             yield page["results"]
             position = page["next"]
 
-    def results(self) -> Iterator[R_co]:
+    def results(self) -> Iterator[R]:
         """Waits for the end, and yields the results in the order of the items. Raises the error of a failed job."""
         for outcome in self.outcomes():
             if isinstance(outcome, Error):
                 raise outcome
             yield outcome
 
-    def outcomes(self) -> Iterator[R_co | JobFailed | NoResult]:
+    def outcomes(self) -> Iterator[R | JobFailed | NoResult]:
         """Like `results`, but yields the error of a failed job, and continues."""
         for page in self.wait()._pages():
             for reply in page:
@@ -151,7 +149,7 @@ class Batch(Generic[R_co]):
                 yield outcome
 
 
-class OutboxBatch(Batch[R_co]):
+class OutboxBatch[R](Batch[R]):
     """Its `id` is empty until a worker has started it."""
 
     def __init__(self, starter: SentJob, total: int, unpack: Callable[[Any], Any]) -> None:
@@ -162,12 +160,12 @@ class OutboxBatch(Batch[R_co]):
         if not self.id:
             super().__init__(self.queue, {"batch": self._starter.result(timeout), "state": "sending"}, self._unpack)
 
-    def refresh(self) -> Batch[R_co]:
+    def refresh(self) -> Batch[R]:
         with contextlib.suppress(ResultTimeout):
             self._find(0)
         return super().refresh() if self.id else self
 
-    def wait(self, timeout: Duration | None = None) -> Batch[R_co]:
+    def wait(self, timeout: Duration | None = None) -> Batch[R]:
         deadline = deadline_of(timeout)
         self._find(timeout)
         return super().wait(None if timeout is None else max(0, deadline - time.monotonic()))

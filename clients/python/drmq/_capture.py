@@ -9,7 +9,7 @@ import json
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import parse_qsl, unquote
 
 from . import _loop, _threads
@@ -21,8 +21,6 @@ from ._job import Job, TaskJob, current
 from ._queue import Capturing, Queue
 from ._reason import headline
 from ._values import KEEP_HEADER, encode
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -52,7 +50,7 @@ class NotRun(GatewayError, JobNotFound):
     """A wait for a job would never end, because nothing runs it meanwhile."""
 
 
-class EndedBatch(Batch[T]):
+class EndedBatch[T](Batch[T]):
     def __init__(self, outcomes: list[Any]) -> None:
         failed = sum(isinstance(outcome, Error) for outcome in outcomes)
         counts = {"total": len(outcomes), "succeeded": len(outcomes) - failed, "failed": failed}
@@ -90,14 +88,14 @@ class Capture:
         self._apps: dict[str | None, App] = {}  # by task
         self._backlog = Backlog()
 
-    def __enter__(self) -> "Capture":
+    def __enter__(self) -> Capture:
         self._outer, Capturing.gateway = Capturing.gateway, self
         return self
 
     def __exit__(self, *_: object) -> None:
         Capturing.gateway = self._outer
 
-    def batch(self, outcomes: Iterable[T | JobFailed]) -> Batch[T]:
+    def batch[T](self, outcomes: Iterable[T | JobFailed]) -> Batch[T]:
         """Returns a batch that has ended with these results and errors, as the argument for a callback."""
         return EndedBatch(list(outcomes))
 

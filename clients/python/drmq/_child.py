@@ -22,8 +22,10 @@ import sys
 import threading
 import time
 import traceback
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from multiprocessing.connection import Connection
+from types import ModuleType
 from typing import Any, cast
 
 from . import _loop
@@ -105,17 +107,46 @@ def flush_output() -> None:
             stream.flush()
 
 
+@contextlib.contextmanager
+def eager_imports() -> Iterator[None]:
+    """A module is often imported only for the tasks that it registers, which PYTHON_LAZY_IMPORTS=all would skip."""
+    mode = sys.get_lazy_imports()
+    sys.set_lazy_imports("normal")
+    try:
+        yield
+    finally:
+        sys.set_lazy_imports(mode)
+
+
+def apps_among(values: Iterable[Any]) -> set[App]:
+    return {value for value in values if issubclass(type(value), App)}  # isinstance would evaluate lazy objects
+
+
+def apps_in(module: ModuleType) -> set[App]:
+    """The module's lazy imports are carried out only if it has no app without them."""
+    if apps := apps_among(vars(module).values()):
+        return apps
+    values, errors = [], []
+    for name in list(vars(module)):
+        try:
+            values.append(getattr(module, name))
+        except ImportError as error:  # it may be an optional package
+            errors.append(error)
+    if not (apps := apps_among(values)) and errors:
+        raise errors[0]
+    return apps
+
+
 def load(target: str) -> App:
     module_name, _, attribute = target.partition(":")
-    module = importlib.import_module(module_name)
-    if module_name == "drmq.django":
-        return cast(App, module.load(attribute or "default"))
-    values = [getattr(module, attribute)] if attribute else vars(module).values()
-    apps = {value for value in values if issubclass(type(value), App)}  # isinstance would evaluate lazy objects
+    with eager_imports():
+        module = importlib.import_module(module_name)
+        if module_name == "drmq.django":
+            return cast(App, module.load(attribute or "default"))
+        apps = apps_among([getattr(module, attribute)]) if attribute else apps_in(module)
     if len(apps) != 1:
         raise ValueError(f"{target} has {len(apps)} objects of type drmq.App. Name one as MODULE:NAME")
-    app: App = apps.pop()
-    return app
+    return apps.pop()
 
 
 def resident_bytes() -> int:

@@ -2,7 +2,6 @@
 """The arguments and results of tasks as JSON. A value that JSON lacks becomes {"$type": NAME, "value": JSON}."""
 
 import base64
-import re
 from collections.abc import Callable
 from datetime import date, datetime
 from decimal import Decimal
@@ -14,17 +13,13 @@ MODEL = "drmq.model"  # see _models.py
 EXACT_INT_MAX = 2**53 - 1  # in JavaScript
 
 
-def parse_datetime(text: str) -> datetime:
-    return datetime.fromisoformat(re.sub("Z$", "+00:00", text))  # Python 3.10 does not read the Z
-
-
 class Codec:
     def __init__(self, convert_dicts: bool | None = None) -> None:
         self.convert_dicts = convert_dicts  # see _models.py
         self.plain_enums: set[type] = set()  # those that _models.py has warned of
         self._encoders: dict[type, tuple[str, Callable[[Any], object]]] = {}
         self._decoders: dict[str, Callable[[Any], object]] = {"object": dict, "bigint": int, MODEL: lambda x: x}
-        self.register("datetime", datetime, datetime.isoformat, parse_datetime)
+        self.register("datetime", datetime, datetime.isoformat, datetime.fromisoformat)
         self.register("date", date, date.isoformat, date.fromisoformat)
         self.register("uuid", UUID, str, UUID)
         self.register("decimal", Decimal, str, Decimal)
@@ -50,12 +45,14 @@ class Codec:
             return value
         if isinstance(value, list | tuple):
             return [self.pack(item) for item in value]
-        if not isinstance(value, dict):
+        if not isinstance(value, dict | frozendict):
             is_model = hasattr(value, "__dataclass_fields__") or hasattr(value, "model_dump")
             fix = "Annotate it with exactly this class, or add" if is_model else "Add"
             raise TypeError(f"A value of type {type(value).__name__} is not JSON. {fix} it with App.register_type")
         if any(isinstance(key, tuple) for key in value):
             raise TypeError("A tuple arrives as a list, so it cannot be the key of a dict")
+        if any(isinstance(key, frozendict) for key in value):
+            raise TypeError("A frozendict arrives as a dict, so it cannot be the key of a dict")
         if TAG in value or not all(isinstance(key, str) for key in value):
             return {TAG: "object", "value": self.pack(list(value.items()))}
         return {key: self.pack(item) for key, item in value.items()}

@@ -73,7 +73,7 @@ def prune_schedules(target: str) -> int:
 
 
 def main() -> int:
-    cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    cpus = os.process_cpu_count() or 1
     parser = argparse.ArgumentParser(
         "drmq-tasks", description="Run the tasks of a drmq.App in supervised processes.", epilog=EPILOG
     )

@@ -5,7 +5,7 @@ import contextlib
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._batch import STARTER
 from ._job import REASON_BYTES_MAX, Job
@@ -13,9 +13,7 @@ from ._letters import DEAD_TYPE, Callbacks, Message, callback_for
 from ._queue import Capturing, NewJob, message_of
 from ._reason import describe
 from ._values import encode
-
-if TYPE_CHECKING:
-    from ._app import App, Task
+lazy from ._app import App, Task
 
 
 @dataclass(frozen=True)
@@ -46,7 +44,7 @@ class DeadJob:
 
 
 class OnDead:
-    def __init__(self, app: "App") -> None:
+    def __init__(self, app: App) -> None:
         self._app = app
         self._by_task: dict[str | None, Task[..., Any]] = {}  # None has the default
         self.load: Callable[[], None] = lambda: None  # imports the callbacks that Django's settings name

@@ -12,11 +12,11 @@ from typing import Any
 
 KILL_ROUNDS = 20  # a program can start another just before it is killed
 
-children: "weakref.WeakValueDictionary[int, subprocess.Popen[bytes]]" = weakref.WeakValueDictionary()
+children: weakref.WeakValueDictionary[int, subprocess.Popen[bytes]] = weakref.WeakValueDictionary()
 starting: set[object] = set()  # one item for each child that may exist, but is not listed yet
 
 
-def spawn(command: list[str], **options: Any) -> "subprocess.Popen[bytes]":
+def spawn(command: list[str], **options: Any) -> subprocess.Popen[bytes]:
     """Starts a child in a new session. `reap_orphans` leaves its status to the returned object."""
     starting.add(mark := object())
     try:

@@ -111,7 +111,7 @@ class Summary(NamedTuple):
     failed: int
 
     @classmethod
-    def read(cls, database: Database) -> "Summary":
+    def read(cls, database: Database) -> Summary:
         ages = (f"{database.now} - min(created_ms) FILTER (WHERE due_ms IS {state})" for state in ("NOT NULL", "NULL"))
         query = f"SELECT count(due_ms), count(*) - count(due_ms), {', '.join(ages)}, count(error) FROM drmq_outbox"
         return cls(*(max(0, number or 0) for number in database.query(query)[0]))

@@ -31,7 +31,7 @@ RENEWAL_SECONDS = 60.0  # how long a token file may be late with its next token
 TOKEN = re.compile(r"drmq_[0-9a-f]{16}_\w+|eyJ[\w-]+\.[\w.-]+")  # given by mistake in place of its file's name
 LACKS = ("There is no route for ", 'Unknown field "')  # an old gateway's errors, since no response has its version
 
-Idle = list[tuple[http.client.HTTPConnection, int, float]]  # with the process id and the time of last use
+type Idle = list[tuple[http.client.HTTPConnection, int, float]]  # with the process id and the time of last use
 
 
 def backoff(failures: int) -> float:

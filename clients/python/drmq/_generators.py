@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Calling a generator function does not run its body, so such a handler would succeed without doing its work."""
 
-import dis
 import functools
 import inspect
 import sys
@@ -30,11 +29,7 @@ def warn_once(text: str) -> None:
 def is_unstarted(value: Any) -> bool:
     if type(value) is GeneratorType:
         return inspect.getgeneratorstate(value) == inspect.GEN_CREATED
-    if sys.version_info >= (3, 12):
-        return inspect.getasyncgenstate(value) == inspect.AGEN_CREATED
-    if not (frame := value.ag_frame):
-        return False
-    return bool(frame.f_lasti < 0 or dis.opname[frame.f_code.co_code[frame.f_lasti]] == "RETURN_GENERATOR")
+    return inspect.getasyncgenstate(value) == inspect.AGEN_CREATED
 
 
 def checked(value: Any, handler: Any) -> Any:

@@ -11,7 +11,7 @@ from . import _loop
 from ._job import Job
 from ._log import log
 
-Around = Callable[[Job], contextlib.AbstractContextManager[object]]
+type Around = Callable[[Job], contextlib.AbstractContextManager[object]]
 UNSET = object()
 
 

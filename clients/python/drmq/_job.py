@@ -45,11 +45,11 @@ JITTER = (0.9, 0.95, 1, 1.05, 1.1)  # few steps, so that jobs which fail togethe
 NAME_MAX = 255  # of a task in the log and the history
 PLAIN_TASK = re.compile(r'\{"task":"([ !#-\[\]-~]{1,255})"')
 
-Backoff = Duration | tuple[Duration, Duration]
+type Backoff = Duration | tuple[Duration, Duration]
 """A constant delay between attempts, or the first and the longest of delays that double."""
 
 serials = itertools.count(1)
-current: contextvars.ContextVar["Job | None"] = contextvars.ContextVar("drmq_job", default=None)
+current: contextvars.ContextVar[Job | None] = contextvars.ContextVar("drmq_job", default=None)
 
 
 class Policy(NamedTuple):
@@ -66,7 +66,7 @@ class Policy(NamedTuple):
     def parse(
         cls, attempts: int | None, backoff: Backoff | None, timeout: Duration | None,
         delays: Mapping[type[BaseException], Duration] | None, soft_timeout: Duration | None = None,
-    ) -> "Policy":
+    ) -> Policy:
         if attempts is not None and not 1 <= attempts < 2**32 - 1:
             raise ValueError(f"attempts must be at least 1 and below {2**32 - 1}, not {attempts}")
         range_ms = None
@@ -143,7 +143,7 @@ class Job:
     _began = _ended = 0.0  # of its run, by the monotonic clock; 0 if unknown
     _result = _follow_up = _progress = _sent_progress = ""  # as JSON for the gateway
     _chained: dict[str, list[str]] | None = None
-    _async_task: "JobTask | None" = None  # if it has an async hook
+    _async_task: JobTask | None = None  # if it has an async hook
     _handler_variables: dict[contextvars.ContextVar[Any], tuple[Any, Any]] | None = None  # see _hooks.isolate
     _is_finished = _is_logged = _is_cancelled = False
     _is_excused = _is_isolated = False  # it ran in a shared process that ended; it must not share the next one
@@ -213,7 +213,7 @@ class Job:
             raise ValueError(f"The progress has {size} bytes, and the limit is {PROGRESS_BYTES_MAX}")
         self._progress = encode(text)
 
-    def chain(self, queue: "Queue", data: Any, **options: Any) -> None:
+    def chain(self, queue: Queue, data: Any, **options: Any) -> None:
         """Like `Queue.send`, but the job is stored atomically with this job's acknowledgement, or not at all."""
         queue._chain(self, queue.name, data, options)
 
@@ -225,7 +225,7 @@ class Job:
             raise PermanentFailure(f"A job can enqueue at most {FOLLOW_UPS_MAX} jobs. Use chain_batch for more")
         items.append(text)
 
-    def _begin(self) -> "Job":
+    def _begin(self) -> Job:
         try:
             self.data = json.loads(self._message.get("value") or "")
         except ValueError as error:

@@ -29,7 +29,7 @@ HEARTBEAT, EXTENDED_UNTIL = 0, 1  # the cells of a board, in milliseconds of the
 # The cells of a slot: its process, three serial numbers of jobs, and when the event loop of the process last ran.
 PID, RUNNING, LOST, STOP, BEAT = range(SLOT_CELLS := 5)
 
-Lease = tuple[str, str, bool]  # its path, its token, and whether the start of its job is confirmed
+type Lease = tuple[str, str, bool]  # its path, its token, and whether the start of its job is confirmed
 
 
 def now_ms() -> int:
@@ -58,7 +58,7 @@ class Board:
         self.slots = [self.cells[i:][:SLOT_CELLS] for i in range(2, len(self.cells), SLOT_CELLS)]
 
     @classmethod
-    def create(cls, slots: int) -> "Board":
+    def create(cls, slots: int) -> Board:
         return cls(shared_file(2 + SLOT_CELLS * slots))
 
 

@@ -76,7 +76,7 @@ class Workers:
     it stops only after the other workers, and after the helpers that began later.
     """
 
-    running: ClassVar[set["LeaseHolder"]] = set()
+    running: ClassVar[set[LeaseHolder]] = set()
     has_signals = is_signalled = False
     signal_time = -math.inf
     helper_numbers = itertools.count(1)
@@ -95,7 +95,7 @@ class LeaseHolder:
 
     _source: Source
     _board: Board
-    _schedules: "Schedules | None" = None  # of an app
+    _schedules: Schedules | None = None  # of an app
 
     def __init__(self, concurrency: int, lease: Duration, prefetch: int, stop_timeout: Duration | None) -> None:
         if concurrency < 1 or prefetch < 0:

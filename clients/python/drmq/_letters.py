@@ -24,7 +24,7 @@ LETTERS_MAX = 16
 HEADERS_MAX, JOB_BYTES_MAX, JSON_BYTES_MAX = 1000, 4_000_000, 7_300_000  # the gateway's limits for a follow-up job
 QUEUE_POLL_SECONDS = 0.5
 
-Message = dict[str, Any]
+type Message = dict[str, Any]
 
 
 class Callbacks(NamedTuple):

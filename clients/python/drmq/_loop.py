@@ -17,7 +17,7 @@ from typing import Any
 from . import _gathered, _threads
 from ._job import Job, Process
 
-Variables = Mapping[ContextVar[Any], Any]
+type Variables = Mapping[ContextVar[Any], Any]
 
 
 class OwnLoop:

@@ -23,16 +23,17 @@ from typing import Any, get_args, get_origin
 from uuid import UUID
 
 from ._batch import Batch
-from ._codec import MODEL, TAG, Codec, parse_datetime
+from ._codec import MODEL, TAG, Codec
 from ._log import log
 from ._signature import may_supply_arguments
 
 FIELDS = "__dataclass_fields__"
 RESULT = "the result"
-UNIONS = (typing.Union, UnionType)
 COLLECTIONS = (list, tuple, set, frozenset, abc.Sequence, abc.Iterable, abc.Collection)
-MAPPINGS = (dict, abc.Mapping, abc.MutableMapping)
-FROM_TEXT: dict[type, Any] = {datetime: parse_datetime, date: date.fromisoformat, UUID: UUID, Decimal: Decimal}
+MAPPINGS = (dict, frozendict, abc.Mapping, abc.MutableMapping)
+FROM_TEXT: dict[type, Any] = {
+    datetime: datetime.fromisoformat, date: date.fromisoformat, UUID: UUID, Decimal: Decimal
+}
 KEEP_DICTS = "To keep values as they were sent, use App(convert_dicts=False)"
 
 
@@ -50,7 +51,7 @@ def resolve(annotation: object, names: dict[str, Any], own: dict[str, Any] | Non
 
 def split(hint: Any) -> tuple[Any, tuple[Any, ...]]:
     """Returns the class and its parameters. It looks through Annotated, NewType and the statement `type`."""
-    while get_origin(hint) is typing.Annotated or type(hint).__name__ in ("NewType", "TypeAliasType"):
+    while get_origin(hint) is typing.Annotated or isinstance(hint, typing.NewType | typing.TypeAliasType):
         hint = get_args(hint)[0] if get_origin(hint) else getattr(hint, "__supertype__", None) or hint.__value__
     return get_origin(hint) or hint, get_args(hint)
 
@@ -59,7 +60,7 @@ def classes_in(hint: Any, outer: tuple[Any, ...]) -> Iterator[Any]:
     """Yields the class, and those of the members if it is a union or a collection."""
     cls, args = split(hint)
     yield cls
-    if cls in (*UNIONS, *COLLECTIONS, *MAPPINGS) and hint not in outer:  # an alias can contain itself
+    if cls in (UnionType, *COLLECTIONS, *MAPPINGS) and hint not in outer:  # an alias can contain itself
         for arg in args:
             yield from classes_in(arg, (*outer, hint))
 
@@ -74,7 +75,9 @@ def is_pydantic(cls: object) -> bool:
 
 
 def fits(value: object, cls: Any) -> bool:
-    return type(value) is cls or cls in UNIONS or (cls in COLLECTIONS + MAPPINGS and isinstance(value, cls))
+    if cls in MAPPINGS and isinstance(value, dict | frozendict):
+        return True
+    return type(value) is cls or cls is UnionType or (cls in COLLECTIONS + MAPPINGS and isinstance(value, cls))
 
 
 def has_tagged_model(value: object) -> bool:
@@ -85,7 +88,7 @@ def has_tagged_model(value: object) -> bool:
 
 def model_name(value: object) -> str | None:
     """Returns the class of the first model in a value, whether that is packed or not."""
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         return str(value.get("name")) if value.get(TAG) == MODEL else model_name(list(value.values()))
     if isinstance(value, list | tuple | set | frozenset):
         return next(filter(None, map(model_name, value)), None)
@@ -175,7 +178,7 @@ class Typed:
 
     def _pack(self, value: Any, hint: Any, path: str) -> object:
         cls, args = split(hint)
-        if cls in UNIONS:
+        if cls is UnionType:
             *others, last = [member for member in args if fits(value, split(member)[0])] or [Any]
             for member in others:
                 with contextlib.suppress(TypeError):
@@ -186,7 +189,7 @@ class Typed:
         if cls in COLLECTIONS and isinstance(value, list | tuple | set | frozenset):
             hints = item_hints(cls, args, len(value), path)
             return [self._pack(item, hints[i], f"{path}[{i}]") for i, item in enumerate(value)]
-        if cls in MAPPINGS and args and isinstance(value, dict):
+        if cls in MAPPINGS and args and isinstance(value, dict | frozendict):
             pairs = [[self._pack(k, args[0], path), self._pack(v, args[1], f"{path}[{k!r}]")] for k, v in value.items()]
             is_plain = TAG not in value and all(isinstance(key, str) for key, _ in pairs)
             return {key: item for key, item in pairs} if is_plain else {TAG: "object", "value": pairs}
@@ -213,7 +216,7 @@ class Typed:
     def _unpack(self, value: Any, hint: Any, path: str) -> Any:
         cls, args = split(hint)
         tag = value.get(TAG) if isinstance(value, dict) else None
-        if cls in UNIONS:
+        if cls is UnionType:
             return self._unpack_union(value, args, path)
         if self._is_model(cls) and tag in (None, MODEL):
             model = self._build(cls, value.get("value") if tag else value, path)
@@ -227,12 +230,13 @@ class Typed:
         if cls in MAPPINGS and args and isinstance(value, dict) and tag in (None, "object"):
             with blaming(path):
                 pairs = value["value"] if tag else value.items()
-                return {self._unpack(k, args[0], path): self._unpack(v, args[1], f"{path}[{k!r}]") for k, v in pairs}
+                mapping = {self._unpack(k, args[0], path): self._unpack(v, args[1], f"{path}[{k!r}]") for k, v in pairs}
+                return frozendict(mapping) if cls is frozendict else mapping
         value = self.codec.unpack(value)  # an unknown type is no fault of the data: a newer worker may know it
         with blaming(path):
             if cls in FROM_TEXT and isinstance(value, str):
                 return FROM_TEXT[cls](value)
-            if is_subclass(cls, enum.Enum):
+            if is_subclass(cls, enum.Enum) or (cls is frozendict and isinstance(value, dict)):
                 return cls(value)
             if cls is typing.Literal:
                 if not (choices := [choice for choice in args if getattr(choice, "value", choice) == value]):

@@ -4,15 +4,13 @@
 import contextlib
 import json
 from dataclasses import dataclass
-from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any
+from datetime import UTC, datetime
+from typing import Any
 from urllib.parse import quote
 
 from ._errors import Error, GatewayError
 from ._log import log
-
-if TYPE_CHECKING:
-    from ._queue import Queue
+lazy from ._queue import Queue
 
 PAGE_MAX = 1000
 
@@ -59,7 +57,7 @@ class FailedJob:
     failed_at: datetime | None
 
 
-def get(queue: "Queue", path: str) -> dict[str, Any]:
+def get(queue: Queue, path: str) -> dict[str, Any]:
     """The result is empty if the queue or its group does not exist yet."""
     if queue._gateway.url == "capture":
         raise Error("A Capture has no counts or dead letters. Use its attributes jobs and errors, or a TemporaryNode")
@@ -71,11 +69,11 @@ def get(queue: "Queue", path: str) -> dict[str, Any]:
         return {}
 
 
-def letters(queue: "Queue", query: str) -> dict[str, Any]:
+def letters(queue: Queue, query: str) -> dict[str, Any]:
     return get(queue, f"/consumer-groups/{quote(queue.group, safe='')}{queue._path}/dead-letters?{query}")
 
 
-def counts(queue: "Queue") -> QueueCounts:
+def counts(queue: Queue) -> QueueCounts:
     dead = letters(queue, "limit=1").get("total", 0)  # this fails if the user may not see the group
     reply = queue._request("GET", "/consumer-groups")
     own = queue.group, queue.name, "queue"
@@ -96,11 +94,11 @@ def failed_job(letter: dict[str, Any]) -> FailedJob:
     return FailedJob(
         "{partition}:{offset}".format_map(letter["origin"]), letter.get("id"), letter.get("task"), data,
         letter.get("error") or letter.get("stderr") or letter["reason"], letter["attempts"],
-        letter["dead_at"] and datetime.fromtimestamp(letter["dead_at"] / 1000, timezone.utc),
+        letter["dead_at"] and datetime.fromtimestamp(letter["dead_at"] / 1000, UTC),
     )
 
 
-def failed(queue: "Queue", limit: int) -> list[FailedJob]:
+def failed(queue: Queue, limit: int) -> list[FailedJob]:
     if not isinstance(limit, int) or limit < 1:
         raise ValueError(f"limit must be a whole number from 1, not {limit!r}")
     jobs, cursor = list[FailedJob](), ""

@@ -76,7 +76,7 @@ SETTINGS = (
 BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; "
 UNSYNCED = "SET LOCAL synchronous_commit = off; "
 
-Connector = Callable[[], Any]  # opens a connection in autocommit mode
+type Connector = Callable[[], Any]  # opens a connection in autocommit mode
 
 
 def connector(dsn: str) -> Connector:

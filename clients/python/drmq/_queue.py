@@ -15,9 +15,9 @@ import traceback
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from urllib.parse import quote
 
 from . import _monitor, _threads, _trace, _values
@@ -46,8 +46,6 @@ BATCH_JOBS = 1000
 BATCH_BYTES = 1 << 20
 TEST_URL = "DRMQ_TEST_URL"  # set by the pytest fixture
 INVALID_MESSAGE = re.compile(r"Invalid message (\d+), on line \d+(: .*) Nothing was sent\.$", re.DOTALL)
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -236,7 +234,7 @@ class JobInfo:
 
 
 def time_of(ms: int | None) -> datetime | None:
-    return datetime.fromtimestamp(ms / 1000, timezone.utc) if ms else None
+    return datetime.fromtimestamp(ms / 1000, UTC) if ms else None
 
 
 def is_position(id: str) -> bool:
@@ -253,7 +251,7 @@ class SentJob:
         duplicate: Whether the queue already had the job.
     """
 
-    queue: "Queue"
+    queue: Queue
     id: str
     duplicate: bool = False
     _replaces: Id | None = field(default=None, repr=False, compare=False, kw_only=True)  # its id, if it has replace
@@ -467,7 +465,7 @@ class Queue:
         """Like `send`, for a coroutine."""
         return await self._in_thread(lambda: self.send(data, **options))
 
-    async def _in_thread(self, function: Callable[[], T]) -> T:
+    async def _in_thread[T](self, function: Callable[[], T]) -> T:
         return await _threads.in_thread(function, self._own_gateway.url)
 
     def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
@@ -479,7 +477,7 @@ class Queue:
         the first ones: `problem["results"]` has the position of each, in the order of the items, and None for the
         others. If the message says that more may be stored, only ids make it safe to send the others again.
         """
-        if isinstance(jobs, str | bytes | dict):
+        if isinstance(jobs, str | bytes | dict | frozendict):
             raise TypeError("send_many takes a list of jobs; use send for a single one")
         return self._send(self.name, [job if isinstance(job, NewJob) else NewJob(job) for job in jobs])
 

@@ -42,8 +42,8 @@ def related(error: BaseException, label: str, seen: set[int]) -> Iterator[tuple[
             pending.append(("Caused by: ", error.__cause__))
         elif error.__context__ is not None and not error.__suppress_context__:
             pending.append(("While handling: ", error.__context__))
-        if any(cls.__name__ == "BaseExceptionGroup" for cls in type(error).__mro__):  # 3.10 has only a backport
-            pending += [("Including: ", member) for member in reversed(getattr(error, "exceptions", ()))]
+        if isinstance(error, BaseExceptionGroup):
+            pending += [("Including: ", member) for member in reversed(error.exceptions)]
 
 
 def frames_of(error: BaseException) -> list[tuple[bool, str]]:

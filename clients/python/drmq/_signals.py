@@ -45,9 +45,8 @@ class Programs:
     def on_signal(cls, *_: object) -> None:
         cls.received = time.monotonic()
         try:
-            if hasattr(os, "waitid"):  # macOS has it from Python 3.13
-                os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-                cls.signalled = time.monotonic()
+            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+            cls.signalled = time.monotonic()
         except ChildProcessError:
             if cls._reaped not in (None, reaped()):
                 cls.signalled = time.monotonic()

@@ -2,20 +2,16 @@
 """The parameters of a task. A decorator may supply some of those that its function declares."""
 
 import inspect
-import sys
+from annotationlib import Format
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 VARIADIC = inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD
-OPTIONS: dict[str, Any] = {}
-if sys.version_info >= (3, 14):  # annotations may name classes that do not exist yet, or only for a type checker
-    import annotationlib
-
-    OPTIONS["annotation_format"] = annotationlib.Format.FORWARDREF
 
 
-def signature_of(function: Callable[..., Any]) -> inspect.Signature:
-    return inspect.signature(function, **OPTIONS)
+def signature_of(function: Callable[..., Any], follow_wrapped: bool = True) -> inspect.Signature:
+    """Annotations may name classes that do not exist yet, or only for a type checker."""
+    return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)
 
 
 def may_supply_arguments(function: Callable[..., Any]) -> bool:
@@ -31,7 +27,7 @@ def left_to_decorator(function: Any, args: Sequence[Any], kwargs: Mapping[str, A
     if not may_supply_arguments(function):
         return None
     try:
-        outer = inspect.signature(function, follow_wrapped=False, **OPTIONS)
+        outer = signature_of(function, follow_wrapped=False)
         outer.bind(*args, **kwargs)
         if not any(one.kind in VARIADIC for one in outer.parameters.values()):
             return []

@@ -175,8 +175,7 @@ async def wait(value: Awaitable[Any], deadline: float, thread: JobThread) -> Any
                 is_due, error = False, SoftCancellation()
                 with contextlib.suppress(KeyError):  # sync_to_async passes the error on only if its future is done
                     awaited_call(steps)["exec_coro"].cancel()
-                if hasattr(task, "uncancel"):  # from Python 3.11
-                    task.uncancel()
+                task.uncancel()
 
     timer = asyncio.get_running_loop().call_later(deadline - time.monotonic(), interrupt)
     try:

@@ -40,7 +40,7 @@ GRACE_SECONDS = 5.0  # for a job that is asked to stop
 class WorkerDied(Error):
     """The process that ran a job has ended."""
 
-    def __init__(self, how: str, child: "Child") -> None:
+    def __init__(self, how: str, child: Child) -> None:
         super().__init__(f"The job's process {how}")
         self.returncode = child.process.returncode  # for is_from_stop
 

@@ -19,7 +19,7 @@ LOCK_PORT = 23817
 LOCK_SECONDS = 600
 REQUEST_SECONDS = 30
 
-_locks: "weakref.WeakSet[socket.socket]" = weakref.WeakSet()
+_locks: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
 
 def take_turn() -> socket.socket:

@@ -11,13 +11,10 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 THREADS = 32  # of each pool
 DATABASE = "database"  # the pool for the outbox, which must work while the gateways do not
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class Pool:
@@ -39,7 +36,7 @@ class Call:
         self.abandoned: Future[Any] = Future()
         self.requests: asyncio.Queue[tuple[Awaitable[Any], Future[Any]] | None] = asyncio.Queue()
 
-    def run(self, function: Callable[[], T]) -> T:
+    def run[T](self, function: Callable[[], T]) -> T:
         this_thread.call, self.queued_seconds = self, time.monotonic() - self._begin
         try:
             return function()
@@ -50,7 +47,7 @@ class Call:
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self.loop.call_soon_threadsafe(self.requests.put_nowait, request)
 
-    def await_in_caller(self, value: Awaitable[T], may_move: bool = False) -> T:
+    def await_in_caller[T](self, value: Awaitable[T], may_move: bool = False) -> T:
         """With `may_move`, a coroutine runs in this thread if the caller was cancelled before it could start it."""
         reply: Future[T] = Future()
         self.post((value, reply))
@@ -86,7 +83,7 @@ def pause(seconds: float) -> None:
         raise asyncio.CancelledError
 
 
-def without_retries(function: Callable[..., T], *args: Any) -> T:
+def without_retries[T](function: Callable[..., T], *args: Any) -> T:
     """Makes the first attempt of a cancelled call, in a thread that belongs to no pool."""
     this_thread.is_cancelled = True
     try:
@@ -95,7 +92,7 @@ def without_retries(function: Callable[..., T], *args: Any) -> T:
         this_thread.is_cancelled = False
 
 
-async def in_thread(function: Callable[[], T], name: str) -> T:
+async def in_thread[T](function: Callable[[], T], name: str) -> T:
     """Pools are separate, so that calls which wait for one server do not delay those for another.
 
     A cancelled call still makes its first attempt, unless it is waiting for a free thread or uses the outbox.
@@ -121,7 +118,7 @@ async def in_thread(function: Callable[[], T], name: str) -> T:
     return future.result()
 
 
-async def call_async(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+async def call_async[**P, T](function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Awaits a blocking call of this library, as in `await call_async(job.status)`. Cancelling it ends its retries."""
     name = getattr(function, "__qualname__", "")  # long waits for batches must not delay other methods
     return await in_thread(functools.partial(function, *args, **kwargs), name)

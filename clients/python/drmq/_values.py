@@ -9,13 +9,13 @@ from datetime import datetime, timedelta
 from typing import Any, Literal
 from uuid import UUID
 
-Duration = float | str | timedelta
+type Duration = float | str | timedelta
 """Seconds, a timedelta, or a number with one of the units ms, s, m, min, h and d, such as "30s"."""
-Id = str | int | UUID
+type Id = str | int | UUID
 """An id that the sender chooses for a job. It is stored as text."""
-Rate = str | Literal[0]
+type Rate = str | Literal[0]
 """A number of jobs in a period, such as "10/s" or "100/5min", or 0 for no limit."""
-Limits = dict[str, str | int]  # fields of a receive request
+type Limits = dict[str, str | int]  # fields of a receive request
 BATCH_HEADER = "drmq-batch"
 UNSTORED = "drmq.unstored"  # the $type that takes the place of a result; its value is the reason
 GROUP_HEADER = "drmq-result-group"

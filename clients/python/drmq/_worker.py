@@ -23,7 +23,7 @@ from ._values import Duration
 
 STALL_SECONDS = 1800.0  # how long a handler without a time limit may hold the GIL
 
-Handler = Callable[[Job], object]
+type Handler = Callable[[Job], object]
 """A plain or an async function that runs a job. If it raises an exception, the attempt fails.
 
 It cannot be a generator function, because its body would not run.
@@ -78,7 +78,7 @@ class Worker(LeaseHolder):
                 await asyncio.sleep(0.01)
         self._raise()
 
-    def __enter__(self) -> "Worker":
+    def __enter__(self) -> Worker:
         self._helper_number = next(Workers.helper_numbers)
         self._background = self._spawn(self.run)
         return self

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A back end for django.tasks, or for its backport django-tasks. `drmq-tasks drmq.django[:ALIAS]` runs the tasks."""
+"""A back end for django.tasks. `drmq-tasks drmq.django[:ALIAS]` runs the tasks."""
 
 import asyncio
 import contextlib
 import functools
 import hashlib
 import importlib
+import importlib.util
 import inspect
 import json
 import os
@@ -17,11 +18,10 @@ import uuid
 import weakref
 from collections.abc import Callable, Container, Iterable, Sequence
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _app, _loop, _outbox, _threads
 from ._batch import STARTER
-from ._django_api import HAS_METADATA, PACKAGE, SUCCESSFUL, backends, base, exceptions, normalize_json, signals
 from ._errors import GatewayError, JobNotFound, PermanentFailure, Snooze
 from ._job import Job, Policy, UnknownTask, current_job
 from ._leases import Source
@@ -32,14 +32,24 @@ from ._values import decode_result, decode_text, encode, limits_of
 
 __all__ = ["Backend", "app"]
 
+if not importlib.util.find_spec("django.tasks"):
+    raise importlib.import_module("django.core.exceptions").ImproperlyConfigured(
+        "drmq.django needs Django 6 or later. Upgrade Django, and import the tasks API from django.tasks"
+    )
+
+# Django has no type annotations of its own.
+base, backends, exceptions, signals = (
+    importlib.import_module(f"django.tasks.{name}") for name in ("base", "backends.base", "exceptions", "signals")
+)
 db, transaction, timezone, caching, loading, conf, checks = (
     importlib.import_module(f"django.{name}")
     for name in ("db", "db.transaction", "utils.timezone", "core.cache", "utils.module_loading", "conf", "core.checks")
 )
+normalize_json = importlib.import_module("django.utils.json").normalize_json
 sync_to_async = importlib.import_module("asgiref.sync").sync_to_async
 Status = base.TaskResultStatus
 BaseTaskBackend: Any = backends.BaseTaskBackend
-"""The base class of back ends, from django.tasks or django-tasks."""
+"""The base class of back ends, from django.tasks."""
 
 APP_OPTIONS = {"url", "token", "token_file", "ca", "group", "convert_dicts", "ids_per_task", "name", "queue"}
 OPTIONS = APP_OPTIONS | {"attempts", "backoff", "delays", "timeout", "keep_result", "database"}
@@ -48,9 +58,7 @@ ID_HEADER, ENQUEUED_HEADER = "django-task-id", "django-enqueued-at"
 ARGUMENT_BYTES_MAX = 20_000  # larger arguments are not copied into the result
 SEND_TIMEOUT = "5s"  # a view waits for this long
 
-T = TypeVar("T")
-
-first_backends: "weakref.WeakValueDictionary[str, Backend]" = weakref.WeakValueDictionary()  # by alias
+first_backends: weakref.WeakValueDictionary[str, Backend] = weakref.WeakValueDictionary()  # by alias
 
 
 def with_orm(function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
@@ -88,7 +96,7 @@ def find(path: str) -> Any:
 class TransactionalQueue(Queue):
     """A queue of DjangoApp. Its plain jobs are sent like the tasks."""
 
-    _app: "DjangoApp"
+    _app: DjangoApp
 
     async def send_async(self, data: Any, **options: Any) -> SentJob:
         return await self._app._in_thread(lambda: self.send(data, **options), None, self)
@@ -97,7 +105,8 @@ class TransactionalQueue(Queue):
         self._app._after_commit(functools.partial(super().schedule, name, data, **options))
 
     def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
-        if isinstance(jobs, str | bytes | dict) or (connection := self._app._default_connection(self.name)) is None:
+        is_single = isinstance(jobs, str | bytes | dict | frozendict)
+        if is_single or (connection := self._app._default_connection(self.name)) is None:
             return super().send_many(jobs)
         new = [job if isinstance(job, NewJob) else NewJob(job) for job in jobs]
         ids, statements = _outbox.prepare(self, self.name, new)
@@ -119,7 +128,7 @@ class Sender(_app.Task[..., Any]):
 class DjangoApp(_app.App):
     """Its tasks are imported by name when their first job arrives."""
 
-    def __init__(self, backend: "Backend") -> None:
+    def __init__(self, backend: Backend) -> None:
         options = backend.options
         super().__init__(**{name: options[name] for name in APP_OPTIONS & options.keys()})
         self._settings["timeout"] = options.get("send_timeout", SEND_TIMEOUT)
@@ -133,7 +142,7 @@ class DjangoApp(_app.App):
             options.get("timeout", _app.TIMEOUT), options.get("delays"), options.get("soft_timeout"),
         )
         for name, limits in options.get("limits", {}).items():
-            if not isinstance(limits, dict) or limits.keys() - {"rate", "concurrency"}:
+            if not isinstance(limits, dict | frozendict) or limits.keys() - {"rate", "concurrency"}:
                 raise ValueError('The option limits must look like {"mail": {"rate": "10/s", "concurrency": 4}}')
             self._limits[name] = limits_of(limits.get("rate"), limits.get("concurrency"))
 
@@ -162,7 +171,7 @@ class DjangoApp(_app.App):
         else:
             function()
 
-    async def _in_thread(self, function: Callable[[], T], connection: object, queue: Queue) -> T:
+    async def _in_thread[T](self, function: Callable[[], T], connection: object, queue: Queue) -> T:
         """A connection of Django, with its transaction, belongs to the thread in which the ORM's calls run."""
         if not hasattr(connection, "on_commit") and (connection is not None or not self._follows_transactions):
             return await super()._in_thread(function, connection, queue)
@@ -174,7 +183,7 @@ class DjangoApp(_app.App):
 
     def _load_on_dead(self) -> None:
         paths = self._backend.options.get("on_dead") or {}
-        for name, path in (paths if isinstance(paths, dict) else {"*": paths}).items():
+        for name, path in (paths if isinstance(paths, dict | frozendict) else {"*": paths}).items():
             callback = loading.import_string(path)
             self._on_dead.set(None if name == "*" else self._find(name).name, callback)
 
@@ -234,8 +243,6 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         # Django creates a back end for each thread, but the application registers its hooks only once.
         if (first := first_backends.setdefault(alias, self)).options == self.options:
             self.app._before_send = first.app._before_send
-        if PACKAGE == "django.tasks":  # django-tasks 0.9 may be installed beside it, and passes a further field
-            self.task_class = lambda enqueue_on_commit=None, **fields: base.Task(**fields)
 
     def check(self, **kwargs: Any) -> Any:
         """Yields Django's system checks, which warn of settings that can lose a task or run it after a rollback."""
@@ -258,8 +265,6 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             yield warning("W002", "A task is lost if DRMQ is unreachable when its transaction commits", fix)
         if self.app.tasks and not self.app._follows_transactions:
             yield warning("W003", "The tasks of drmq.django.app() run even if their transaction is rolled back", fix)
-        if not getattr(self, "enqueue_on_commit", True):
-            yield warning("W004", "Tasks run even if their transaction is rolled back", "Remove ENQUEUE_ON_COMMIT")
         atomic = [alias for alias, one in conf.settings.DATABASES.items() if one.get("ATOMIC_REQUESTS")]
         if atomic and self._database not in atomic:
             text = f"Tasks follow the database {self._database!r}, and run even if a request on {atomic[0]!r} fails"
@@ -272,7 +277,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
 
     def _result(self, task: Any, id: str, args: Any, kwargs: Any, **fields: Any) -> Any:
         unset: dict[str, Any] = dict.fromkeys(("enqueued_at", "started_at", "last_attempted_at", "finished_at"))
-        unset |= {"status": Status.READY, "errors": [], "worker_ids": []} | ({"metadata": {}} if HAS_METADATA else {})
+        unset |= {"status": Status.READY, "errors": [], "worker_ids": []}
         return base.TaskResult(task=task, id=id, args=args, kwargs=kwargs, backend=self.alias, **unset | fields)
 
     def _sender(self, task: Any, id: str, now: datetime) -> Any:
@@ -283,14 +288,11 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         }
         return Sender(self.app, task.func, task.module_path, task.queue_name, self.app._policy, options)
 
-    def _follows_commit(self, task: Any) -> bool:
-        return not hasattr(task, "enqueue_on_commit") or self._get_enqueue_on_commit_for_task(task)  # 0.9
-
     async def aenqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         """Like `enqueue`. Outside a transaction and the outbox, it leaves the ORM's thread free during an outage."""
         is_atomic = sync_to_async(lambda: db.connections[self._database].in_atomic_block)
         try:
-            needs_orm = self._follows_commit(task) and (self.app._outbox or await is_atomic())
+            needs_orm = self.app._outbox or await is_atomic()
         except asyncio.CancelledError:  # a view has returned, for example. Like any send, it makes its first attempt
             with contextlib.suppress(GatewayError):
                 await sync_to_async(_threads.without_retries)(self.enqueue, task, args, kwargs)
@@ -304,14 +306,13 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         return await _threads.call_async(self.get_result, result_id)
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
-        """Sends a task and returns its TaskResult. In a transaction, the task is by default sent after the commit."""
+        """Sends a task and returns its TaskResult. In a transaction, the task is sent after the commit."""
         self.validate_task(task)
         result = self._result(task, f"{label(task.queue_name)}-{uuid.uuid4().hex}", args, kwargs)
         pack, connection = self.app._codec.pack, db.connections[self._database]
         data = {"task": task.module_path, "args": pack(result.args), "kwargs": pack(result.kwargs)}
         encode(data)  # this fails before the commit
-        follows_commit = self._follows_commit(task)
-        is_deferred, uses_outbox = follows_commit and connection.in_atomic_block, follows_commit and self.app._outbox
+        is_deferred, uses_outbox = connection.in_atomic_block, self.app._outbox
         if uses_outbox:
             assign(result, enqueued_at=timezone.now())
             statements = self._sender(task, result.id, result.enqueued_at)._rows([data], result.id)[1]
@@ -371,17 +372,11 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             raise
 
     def _succeed(self, result: Any, value: object, is_small: bool) -> dict[str, Any]:
-        assign(result, status=SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
+        assign(result, status=Status.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
         signals.task_finished.send_robust(type(self), task_result=result)
         names = ["enqueued_at", "started_at", "last_attempted_at", "finished_at", "worker_ids", "_return_value"]
-        names += ["args", "kwargs"] * is_small + ["metadata"] * HAS_METADATA
+        names += ["args", "kwargs"] * is_small
         return {"task": result.task.module_path} | {name: getattr(result, name) for name in names}
-
-    def save_metadata(self, result_id: str, metadata: dict[str, Any]) -> None:
-        """Only django-tasks 0.11 has metadata. It is the job's progress, and later a part of its result."""
-        if (job := current_job()).headers.get(ID_HEADER, result_id) != result_id:
-            raise NotImplementedError("Only the running task can save its metadata")
-        job.progress(message=encode(metadata))
 
     def get_result(self, result_id: str) -> Any:
         """Returns the TaskResult with this id, without waiting for the task."""
@@ -416,7 +411,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         if not is_known:
             raise exceptions.TaskResultDoesNotExist(result_id)
         result = self._restore(result_id, queue.name, path, record)
-        states = {"done": SUCCESSFUL, "pending": Status.READY}
+        states = {"done": Status.SUCCESSFUL, "pending": Status.READY}
         status = Status.RUNNING if reply.get("status") == "running" else states.get(reply["state"], Status.FAILED)
         assign(result, status=status)
         if reply["state"] != "done":
@@ -474,9 +469,6 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                 last_attempted_at=local(info.started_at),
                 finished_at=local(info.ended_at) if result.is_finished else None,
             )
-        if HAS_METADATA:
-            with contextlib.suppress(LookupError, TypeError, ValueError):
-                result.metadata.update(json.loads(json.loads(reply["progress"])["message"]))
         if reply.get("error"):
             text = decode_text(reply["error"])
             name = found[0] if (found := re.match(r"[\w.]+(?=:|\n|$)", text)) else "drmq.JobFailed"
@@ -490,7 +482,7 @@ def app(alias: str = "default") -> _app.App:
     If the back end has the option name, workers import the module `tasks` of each installed app. Import any other
     module with such tasks in an AppConfig's `ready`.
     """
-    if not isinstance(backend := importlib.import_module(PACKAGE).task_backends[alias], Backend):
+    if not isinstance(backend := importlib.import_module("django.tasks").task_backends[alias], Backend):
         raise ValueError(f"The BACKEND of TASKS[{alias!r}] is not drmq.django.Backend")
     return backend.app
 

@@ -29,7 +29,7 @@ START_SECONDS = 30
 # This shell cleans up when its input ends, so also if a signal ends the tests. Each line lists the running programs.
 GUARD = 'trap "" HUP INT TERM; while read -r line; do pids=$line; done; kill -KILL $pids; command -p rm -rf "$0"'
 
-Processes = list["subprocess.Popen[bytes]"]
+type Processes = list[subprocess.Popen[bytes]]
 
 
 def _kill(processes: Processes) -> None:
@@ -115,7 +115,7 @@ class TemporaryNode:
             self._turn.close()
         self._finalizer()
 
-    def __enter__(self) -> "TemporaryNode":
+    def __enter__(self) -> TemporaryNode:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -147,7 +147,7 @@ VIEWS = """if True:
     import asyncio, sys, time, django.conf, drmq
     from asgiref.sync import async_to_sync
     django.conf.settings.configure(TASKS={"default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["tasks"]}})
-    import django_tasks, drmq.django
+    import django.tasks, drmq.django
 
     app = drmq.django.app() if sys.argv[2] == "django" else drmq.App()
     mail = app.task(name="mail")(lambda _: None)
@@ -155,7 +155,7 @@ VIEWS = """if True:
         app.before_send(lambda name, headers: asyncio.sleep(0))
 
     def letter(_): ...
-    letter = django_tasks.task(queue_name="tasks")(letter)
+    letter = django.tasks.task(queue_name="tasks")(letter)
 
     @async_to_sync
     async def view(n):
@@ -173,7 +173,6 @@ VIEWS = """if True:
     ("letter.aenqueue(n)", "django"),
 ])
 def test_a_view_that_does_not_await_its_send_stores_the_job(call: str, kind: str) -> None:
-    pytest.importorskip("django_tasks")
     done = subprocess.run([sys.executable, "-c", VIEWS, call, kind], timeout=WAIT, text=True, stderr=subprocess.PIPE)
     lost = done.stderr.count("was not sent, because the send was cancelled during a before_send hook")
     assert done.returncode == 0 and (kind == "async hook" or not lost), done.stderr

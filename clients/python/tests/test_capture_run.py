@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 import asyncio
-import importlib.util
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -114,8 +113,8 @@ backend = {"BACKEND": "drmq.django.Backend", "QUEUES": ["default", "bulk"], "OPT
 django.conf.settings.configure(DATABASES={"default": database}, TASKS={"default": backend})
 django.setup()
 from django.db import connection, transaction
-import django.test, django_tasks, drmq.django
-@django_tasks.task()
+import django.test, django.tasks, drmq.django
+@django.tasks.task()
 def insert():
     connection.cursor().execute("INSERT INTO t VALUES (1)")
 own = drmq.django.app().task(name="own", queue="default", every="1h")(insert.func)
@@ -131,8 +130,6 @@ with drmq.testing.Capture() as capture, transaction.atomic():
 
 
 def test_a_django_test_keeps_its_transaction(tmp_path: Path) -> None:
-    if not importlib.util.find_spec("django_tasks"):
-        pytest.skip("django-tasks is not installed")
     subprocess.run([sys.executable, "-c", DJANGO, tmp_path / "db"], check=True, timeout=60)
 
 

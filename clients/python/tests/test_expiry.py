@@ -2,7 +2,7 @@
 """Jobs that expire, and start times."""
 
 import threading
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
@@ -47,7 +47,7 @@ def test_a_job_that_runs_at_its_expiry_may_finish_but_is_not_retried(drmq_node: 
 
     with app.worker("tasks", concurrency=3):
         for seconds in 1, 4, 16, 64:  # a loaded machine may not start them in time
-            end = datetime.now(timezone.utc) + timedelta(seconds=seconds)
+            end = datetime.now(UTC) + timedelta(seconds=seconds)
             expiring = slow.options(expires=end)
             batch, plain = expiring.batch([False, True]), expiring.send(False)
             with pytest.raises(drmq.JobExpired):

@@ -9,7 +9,7 @@ import random
 import subprocess
 import sys
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from fractions import Fraction
 
 app = drmq.App()
-NOON = datetime(2030, 1, 1, 12, tzinfo=timezone.utc)
+NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
 
 
 class Color(enum.Enum):
@@ -121,16 +121,51 @@ def test_rows_for_the_outbox_are_recorded(drmq_capture: Capture) -> None:
     assert [(job.how, job.args, job.options["dedup_id"]) for job in drmq_capture.jobs] == [("outbox", [Item(1)], "a")]
 
 
+@dataclass
+class Shelf:
+    items: frozendict[str, Item]
+    notes: frozendict  # type: ignore[type-arg]
+
+
+def test_a_frozendict_is_accepted_like_a_dict(drmq_capture: Capture) -> None:
+    def stock(items: dict[str, Item] | None, shelf: Shelf) -> Any:
+        return items, shelf
+
+    items, task = frozendict(a=Item(1)), drmq.App().task(stock)
+    given, shelf = task(items, Shelf(items, frozendict(n=1)))  # type: ignore[arg-type]
+    assert (given, shelf) == ({"a": Item(1)}, Shelf(items, frozendict(n=1)))
+    assert [*map(type, (given, shelf.items, shelf.notes))] == [dict, frozendict, frozendict]
+    assert anything(frozendict(at=NOON, inner=frozendict({1: 2}))) == {"at": NOON, "inner": {1: 2}}
+
+    queue = drmq.Queue("plain")
+    queue.send(frozendict(a=1), headers=frozendict(tenant="b"))
+    assert (drmq_capture.jobs[-1].data, drmq_capture.jobs[-1].options["headers"]) == ({"a": 1}, {"tenant": "b"})
+    for send_many in queue.send_many, anything.send_many:
+        with pytest.raises(TypeError, match="a list"):
+            send_many(frozendict(a=1))
+    with pytest.raises(TypeError, match="cannot be the key"):
+        anything.send({frozendict(a=1): 2})
+
+
 def test_the_tasks_of_django_are_recorded(tmp_path: Path) -> None:
-    (tmp_path / "mail.py").write_text("import django_tasks\n@django_tasks.task()\ndef welcome(user): ...\n")
+    (tmp_path / "mail.py").write_text("""if True:
+        import django.tasks, drmq.django
+        @django.tasks.task()
+        def welcome(user): raise drmq.PermanentFailure
+        @drmq.django.app().task
+        def bury(job): ...
+    """)
     script = """if True:
         import django.conf, drmq.testing
-        django.conf.settings.configure(TASKS={"default": {"BACKEND": "drmq.django.Backend"}})
+        options = frozendict(limits=frozendict(default=frozendict(rate="1/s")), on_dead=frozendict({"*": "mail.bury"}))
+        django.conf.settings.configure(TASKS={"default": {"BACKEND": "drmq.django.Backend", "OPTIONS": options}})
         django.setup()
         import mail
         with drmq.testing.Capture() as capture:
-            mail.welcome.enqueue(42)
-        assert [(job.task, job.args) for job in capture.jobs] == [("mail.welcome", [42])]
+            mail.welcome.enqueue(frozendict(id=42))
+            capture.run(retry=True)
+        assert [job.task for job in capture.jobs] == ["mail.welcome", "mail.bury"]
+        assert capture.jobs[0].args == [{"id": 42}]
     """
     subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=True, timeout=WAIT)
 
@@ -197,9 +232,8 @@ def test_a_long_error_keeps_its_ends_and_its_root_cause() -> None:
     assert len(text.encode()) <= 1024 and text.startswith("ValueError: begin 19 ü")
     assert "ü end\n  at down (" in text and "(15 more)\nCaused by: OSError: the root" in text
     assert describe(SyntaxError("bad", ("f", 1, 1, "x")), 1024) == "SyntaxError: bad"
-    if sys.version_info >= (3, 11):
-        group = ExceptionGroup("both", [KeyError(1), OSError(2)])  # noqa: F821
-        assert describe(group, 1024).splitlines()[1:] == ["Including: KeyError: 1", "Including: OSError: 2"]
+    group = ExceptionGroup("both", [KeyError(1), OSError(2)])
+    assert describe(group, 1024).splitlines()[1:] == ["Including: KeyError: 1", "Including: OSError: 2"]
 
 
 def test_workers_rebuild_models_and_store_causes(drmq_node: TemporaryNode) -> None:

@@ -213,9 +213,37 @@ def test_children_are_replaced(start: Start) -> None:
     assert worker.poll() is None and unserved.status().state in ("pending", "ready")
 
 
+@pytest.mark.parametrize(("mode", "imports"), [
+    ("normal", "lazy import missing\nlazy from base import app\nlazy import work"),
+    ("normal", "lazy import crash\nfrom base import app\nimport work"),
+    ("all", "from base import app\nimport work"),
+])
+def test_a_worker_finds_its_app_and_its_tasks_under_lazy_imports(
+    start: Start, monkeypatch: pytest.MonkeyPatch, mode: str, imports: str
+) -> None:
+    Path("entry.py").write_text(imports)
+    Path("crash.py").write_text("import os; os.abort()")
+    Path("base.py").write_text("import drmq; app = drmq.App()")
+    Path("model.py").write_text("import dataclasses\n@dataclasses.dataclass\nclass Box: size: int")
+    Path("work.py").write_text("""if True:
+        from base import app
+        lazy from missing import Note
+        lazy from model import Box
+        @app.task
+        def measure(box: Box, note: Note | None = None): return box.size
+    """)
+    job = drmq.Queue("tasks").send({"task": "work.measure", "args": [{"size": 7}]}, keep_result="1h")
+    monkeypatch.setenv("PYTHON_LAZY_IMPORTS", mode)
+    worker = start("-m", "drmq", "entry", "--processes=1")
+    until(lambda: worker.poll() is not None or job.status().state in ("done", "retrying"))
+    assert job.result(0) == 7
+
+
 def test_errors_at_the_start(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("crash.py").write_text("import os; os.abort()")
+    Path("deferred.py").write_text("lazy from absent import app")
     cases = [
+        ("deferred", 1, "No module named 'absent'"),
         ("missing", 1, "No module named 'missing'"), ("support", 1, "has 0 objects of type drmq.App"),
         ("crash", 1, "signal 6"), ("shop --queues=male", 1, "No task uses the queue male"),
         ("shop --max-memory=5", 2, "not a size"), ("shop --lease=5", 2, "one of the units"),

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 import enum
 import functools
-import sys
 from dataclasses import dataclass
 from typing import Any
 
@@ -77,7 +76,7 @@ def test_an_argument_that_only_a_decorator_could_supply_gets_one_warning(
     assert [text.split(". ")[0].removeprefix("Task ship gets no value for ") for text in caplog.messages] == missing
 
 
-class Colour(str, enum.Enum):
+class Colour(enum.StrEnum):
     RED = "red"
 
 
@@ -102,7 +101,6 @@ def test_an_enum_that_arrives_as_a_plain_value_gets_one_warning(
     assert warned == ([] if is_registered else ["Colour", "Size"])
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are evaluated at once")
 def test_unquoted_annotations_may_name_later_or_missing_classes(drmq_capture: Capture) -> None:
     names: dict[str, Any] = {"app": drmq.App(), "dataclass": dataclass, "leading": leading, "__name__": __name__}
     exec("""if True:

@@ -8,7 +8,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
@@ -32,7 +32,7 @@ class Point:
 
 
 if TYPE_CHECKING:  # mypy reports an ignore comment that is not needed
-    from typing_extensions import assert_type
+    from typing import assert_type
 
     assert_type(shop.square.options(delay=1).send(2).result(), int)
     assert_type(shop.mail.send(user=2).result(), str)
@@ -56,7 +56,7 @@ def test_values_keep_their_types_and_jobs_stay_json(app: drmq.App) -> None:
         {"task": "echo", "args": [{"$type": "date", "value": "2026-12-28"}], "kwargs": {"twice": True}}
     ]
     value = [
-        datetime.now(timezone.utc), datetime(2026, 1, 2), uuid4(), Decimal("1.10"), b"\xff", 2**70, Point(Decimal(1)),
+        datetime.now(UTC), datetime(2026, 1, 2), uuid4(), Decimal("1.10"), b"\xff", 2**70, Point(Decimal(1)),
         {"$type": "date", "value": 1}, {1: None}, True, 0.5,
     ]
     with app.worker():

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Django's tasks, for the options on_dead and soft_timeout."""
 import asyncio
-import importlib
 import queue
 
+import django.tasks
 import drmq.django
 
 import exports
 
-task = importlib.import_module(drmq.django.PACKAGE).task(queue_name="jobs")
+task = django.tasks.task(queue_name="jobs")
 mark = drmq.django.app().task(name="mark", queue="jobs")(exports.mark.function)
 fallback = drmq.django.app().task(name="fallback", queue="jobs")(exports.fallback.function)
 

@@ -126,7 +126,7 @@ def for_django():
 
 def test_django():
     from django.conf import settings
-    from drmq._django_api import base
+    from django.tasks import base
 
     options = {"keep_result": "10d", "group": "mine", "convert_dicts": False}
     settings.configure(TASKS={"default": {"BACKEND": "drmq.django.Backend", "QUEUES": [], "OPTIONS": options}})

@@ -1,11 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-import importlib
-import os
-
+from django.tasks import signals, task
 from drmq import Snooze, current_job
-from drmq.django import PACKAGE, app
-
-api = importlib.import_module(os.environ.get("TASKS_API", PACKAGE))  # an application may use the backport on Django 6
+from drmq.django import app
 
 
 def note(word):
@@ -13,27 +9,24 @@ def note(word):
         print(word, file=file)
 
 
-@api.task(takes_context=True)
+@task(takes_context=True)
 def double(context, number):
     note(number)
-    if hasattr(context, "save_metadata"):
-        context.metadata["seen"] = number
-        context.save_metadata()
     return [2 * number, context.task_result.id]
 
 
-@api.task()
+@task()
 def fail():
     raise KeyError("no luck")
 
 
-@api.task()
+@task()
 def unstorable():
     note("unstorable")
     return object()
 
 
-@api.task()
+@task()
 def snooze():
     if current_job().snoozes < 2:
         raise Snooze(0)
@@ -52,4 +45,4 @@ def broken_receiver(**_):
     raise RuntimeError
 
 
-importlib.import_module(f"{PACKAGE}.signals").task_finished.connect(broken_receiver)
+signals.task_finished.connect(broken_receiver)

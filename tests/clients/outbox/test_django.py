@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Django's contract, with the installed tasks API. tests/interop/django.bats repeats this for each version."""
+"""The contract of Django's tasks API."""
 import asyncio
 import contextlib
 import importlib
@@ -19,6 +19,7 @@ from asgiref.sync import async_to_sync, sync_to_async
 from django.core.cache import cache
 from django.core.management import call_command
 from django.db import connections, transaction
+from django.tasks import task_backends
 from django.utils import timezone
 from waiting import until
 
@@ -68,7 +69,6 @@ def test_a_task_runs_once_if_its_transaction_commits_and_any_process_finds_it(si
         assert re.fullmatch(r"[\w-]{1,64}", one.id)
         assert finished(one).return_value == [2 * number, one.id] and one.attempts == 1
         assert one.enqueued_at <= one.started_at <= one.finished_at
-        assert getattr(one, "metadata", {"seen": number}) == {"seen": number}
     assert task.get_result(later.id).status == "READY"
     assert sorted(Path("runs").read_text().split()) == ["2", "5"]
     for id in lost.id, "", "nonsense", "other-" + 32 * "a", "default/os.system/0:0", "default/a.b/" + 32 * "a":
@@ -167,7 +167,7 @@ def test_a_snooze_is_no_failure_and_the_settings_limit_a_queue(site, drmq_node):
     drmq.django.signals.task_finished.connect(on_finished)
     with app.worker("default"):
         result = finished(site.snooze.using(backend="limited").enqueue())
-    assert (statuses, result.attempts) == ([drmq.django.SUCCESSFUL], 1)
+    assert (statuses, result.attempts) == (["SUCCESSFUL"], 1)
     settings = app.queue("default")._request("GET", "/consumer-groups/workers/topics/default/settings")
     assert (settings["rate"], settings["concurrency"]) == ("100/s", 2)
     with pytest.raises(ValueError, match="limits must look like"):
@@ -199,19 +199,16 @@ def test_without_the_outbox_a_lost_task_is_an_error_and_is_logged(site, drmq_nod
 
 def test_a_missing_migration_is_found_at_the_start(site):
     with django.test.utils.override_settings(INSTALLED_APPS=[]):
-        assert [error.id for error in site.api.task_backends["sqlite"].check()] == ["drmq.E001"]
+        assert [error.id for error in task_backends["sqlite"].check()] == ["drmq.E001"]
 
 
 def test_the_checks_warn_of_tasks_that_can_be_lost_or_outlive_a_rollback(site, monkeypatch):
-    backends = importlib.import_module(drmq.django.PACKAGE).task_backends
-
     def ids(alias):
-        return [message.id for message in backends[alias].check() if not message.is_serious()]
+        return [message.id for message in task_backends[alias].check() if not message.is_serious()]
 
     assert [*map(ids, ["default", "sqlite", "postgres", "all_sqlite"])] == [["drmq.W002"], ["drmq.W003"], [], []]
-    monkeypatch.setattr(backends["postgres"], "enqueue_on_commit", False, raising=False)
     monkeypatch.setitem(django.conf.settings.DATABASES["postgres"], "ATOMIC_REQUESTS", True)
-    assert (ids("postgres"), ids("all_sqlite")) == (["drmq.W004"], ["drmq.W005"])
+    assert (ids("postgres"), ids("all_sqlite")) == ([], ["drmq.W005"])
 
 
 def test_aenqueue_runs_plain_hooks_in_the_thread_of_the_orm(site, drmq_node, monkeypatch):
@@ -252,9 +249,7 @@ def test_async_calls_leave_the_thread_of_the_orm_free_during_an_outage(site, drm
         assert async_to_sync(site.double.aenqueue)(3).enqueued_at is None  # it waits for the commit
 
 
-@pytest.mark.skipif(django.VERSION >= (6,), reason="the backport is not used")
-def test_an_old_backport_is_refused(site, start):
-    Path("django_tasks-0.8.1.dist-info").mkdir()
-    Path("django_tasks-0.8.1.dist-info/METADATA").write_text("Name: django-tasks\nVersion: 0.8.1\n")
-    done = subprocess.run([sys.executable, "-m", "drmq", "drmq.django"], capture_output=True, text=True, timeout=120)
-    assert done.returncode == 1 and "but found django-tasks 0.8.1" in done.stderr
+def test_a_django_without_the_tasks_api_is_rejected():
+    program = "import sys; sys.modules['django.tasks'] = None; import drmq.django"
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120)
+    assert done.returncode == 1 and "ImproperlyConfigured: drmq.django needs Django 6 or later" in done.stderr

@@ -1,19 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Async Django tasks under --concurrency share an event loop, have their own connections, and can be cancelled."""
 import asyncio
-import importlib
 import threading
 from pathlib import Path
 
 from asgiref.sync import sync_to_async
 from django.db import connection
+from django.tasks import task
 
 import drmq
-from drmq.django import PACKAGE, load
+from drmq.django import load
 from waiting import until
 
 backend_app = load("default")
-task = importlib.import_module(PACKAGE).task
 loops, threads = [], set()
 
 

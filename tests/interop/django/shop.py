@@ -5,13 +5,8 @@ import os
 import time
 from typing import Any
 
-import django
+from django import tasks
 from django.db import models
-
-if django.VERSION >= (6,):
-    from django import tasks
-else:
-    import django_tasks as tasks
 
 
 class Order(models.Model):

@@ -3,13 +3,9 @@
 
 import drmq.django
 from django.core.mail import send_mail
+from django.tasks import task
 
 from .models import Order
-
-try:
-    from django.tasks import task
-except ImportError:  # before Django 6
-    from django_tasks import task
 
 # Django's API has no batches. The same worker also runs the tasks of this app, which do.
 app = drmq.django.app()
