@@ -61,10 +61,10 @@ def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, a
 
 
 def home(module: str, name: str) -> str | None:
-    """Follows the package's imports to the module that defines a name."""
+    """Follows the package's imports to the module that defines a name. A module is a path without ".py"."""
     for node in ast.walk(parse(module)):
         if isinstance(node, ast.ImportFrom) and node.level and node.module and name in (a.name for a in node.names):
-            return home(node.module, name)
+            return home("/".join(module.split("/")[:-node.level] + node.module.split(".")), name)
     return module if any(name == found for found, _, _ in definitions(parse(module).body)) else None
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import drmq
 import psycopg
-from drmq._forwarder import Forwarder
+from drmq._outbox.forwarder import Forwarder
 from waiting import let_time_pass, until
 
 INSERT = "INSERT INTO {} (queue, data) VALUES ('load', '{{}}')"

@@ -16,4 +16,12 @@ listed() { awk '/^[a-z]/ && NF > 1 { print "tests/" $1 }' tests/lint/debian-pyth
 comm -23 <(found) <(listed) | rule "only the files in debian-python.txt run Debian's Python; all others use python3"
 comm -13 <(found) <(listed) | rule "debian-python.txt lists no other file"
 
+# A folder of the library can import itself and the folders before it. The modules at the top can import all of them.
+lower=none
+for folder in _base _jobs _worker _outbox; do
+        files "clients/python/drmq/$folder/*.py" | xargs -r grep -HnE '^ *(lazy )?(from|import) (\.\.|drmq\b)' |
+                grep -vE "from \.\.($lower)[. ]" || true
+        lower+="|$folder"
+done | rule "the imports of the Python library point only downwards"
+
 finish

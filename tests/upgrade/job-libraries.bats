@@ -31,6 +31,7 @@ END
         install_node
         PATH=$DRMQ_RELEASE/build/bin:$PATH
         cp -r "$released/python/tests" .
+        sed -i -f "$root/tests/upgrade/python-names.sed" tests/test_jobs.py
         run_pytest tests/test_jobs.py
         cp "$released"/node/test/*.mts .
         "$built/node/node_modules/.bin/tsc" --typeRoots "$built/node/node_modules/@types" --types node --strict --module nodenext \

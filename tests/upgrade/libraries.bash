@@ -11,6 +11,8 @@ released_tools=$DRMQ_RELEASE/build # see install-tools.sh
 
 # The exceptions. Each is a sed script for one of the release's files, and must change it.
 make_exceptions() {
+        local file
+
         # LIBRARIES FILE SCRIPT REASON
         except '*' tests/clients/node.bats '/^@test "eslint/a skip' \
                 'It checks the current sources, as tests/clients/node.bats does.'
@@ -18,6 +20,13 @@ make_exceptions() {
                 'It expects a warning before a send fails. Only older brokers let that send succeed.'
         except current clients/node/test/pace.test.cjs 's|\.\./worker\.js|../worker/worker.js|' \
                 'It loads a private module by its path.'
+        except current tests/clients/python.bats '/^@test "ruff and mypy/a skip' \
+                'It checks the current sources, as tests/clients/python.bats does.'
+        for file in clients/python/tests/test_{async,capture_run,job_control,jobs,models,pace,settings,tasks}.py \
+                tests/clients/{dead/site_exports,options/test_options,workers/test_health}.py \
+                tests/clients/outbox/{site_tasks,test_django,test_outbox,test_sqlalchemy}.py; do
+                except current "$file" "$(cat "$root/tests/upgrade/python-names.sed")" 'It uses private names, or the backport django-tasks.'
+        done
 
         # These cases imitate a program older than the release, which need not work.
         leave_out '*' tests/clients/outbox/test_outbox.py a_replacing_row_is_recognized_before_the_feature_level_rises

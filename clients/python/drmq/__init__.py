@@ -2,9 +2,7 @@
 """Background jobs on DRMQ, through the HTTP API of drmq-gateway."""
 
 from ._app import App, SentTask, Task
-from ._batch import Batch
-from ._dead import DeadJob
-from ._errors import (
+from ._base.errors import (
     Error,
     GatewayError,
     JobExpired,
@@ -17,11 +15,14 @@ from ._errors import (
     Snooze,
     SoftTimeout,
 )
-from ._job import Job, current_job
+from ._base.threads import call_async
+from ._batch import Batch
+from ._dead import DeadJob
+from ._jobs.job import Job, current_job
+from ._jobs.messages import NewJob
 from ._monitor import FailedJob, QueueCounts
-from ._queue import JobInfo, JobStatus, NewJob, Queue, SentJob
-from ._threads import call_async
-from ._worker import Worker
+from ._queue import JobInfo, JobStatus, Queue, SentJob
+from ._worker.worker import Worker
 
 __all__ = [
     "App", "Batch", "DeadJob", "Error", "FailedJob", "GatewayError", "Job", "JobExpired", "JobFailed", "JobInfo",

@@ -17,26 +17,41 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Concatenate, NamedTuple, Protocol, cast, overload
 
-from . import _batch, _hooks, _loop, _orm, _outbox, _sqlalchemy, _threads, _trace
+from . import _batch
+from ._base import threads, tracing
+from ._base.codec import Codec
+from ._base.errors import Error, GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry, Snooze
+from ._base.log import log
+from ._base.values import (
+    KEEP_MS_MAX,
+    SUMMARY_HEADER,
+    Duration,
+    Id,
+    Limits,
+    Rate,
+    as_text,
+    encode,
+    limits_of,
+    milliseconds,
+)
 from ._batch import STARTER, Batch, OutboxBatch
-from ._codec import Codec
 from ._dead import DeadJob, OnDead
-from ._dsn import Dsn
-from ._errors import Error, GatewayError, JobNotFound, NoResult, PermanentFailure, ResultTimeout, Retry, Snooze
-from ._forwarder import Forwarder
-from ._generators import checked
-from ._job import Backoff, Job, Policy, UnknownTask, current, current_job
-from ._leases import Source
-from ._log import log
+from ._jobs import event_loop, hooks, orm
+from ._jobs.generators import checked
+from ._jobs.job import Backoff, Job, Policy, UnknownTask, current, current_job
+from ._jobs.messages import Capturing, NewJob, message_of
+from ._jobs.names import Definition, definition_of, is_repeated, is_same
+from ._jobs.signature import left_to_decorator, signature_of
+from ._jobs.soft_timeout import limited
 from ._models import InvalidValue, Parameters, Typed
-from ._names import Definition, definition_of, is_repeated, is_same
-from ._outbox_table import Connector
-from ._queue import Capturing, JobInfo, JobStatus, NewJob, Queue, SentJob, is_position, message_of
+from ._outbox import alchemy, sending
+from ._outbox.dsn import Dsn
+from ._outbox.forwarder import Forwarder
+from ._outbox.table import Connector
+from ._queue import JobInfo, JobStatus, Queue, SentJob, is_position
 from ._schedules import Schedules
-from ._signature import left_to_decorator, signature_of
-from ._soft_timeout import limited
-from ._values import KEEP_MS_MAX, SUMMARY_HEADER, Duration, Id, Limits, Rate, as_text, encode, limits_of, milliseconds
-from ._worker import Worker
+from ._worker.leases import Source
+from ._worker.worker import Worker
 
 # The 34 delays between these attempts add up to 24 hours.
 ATTEMPTS, BACKOFF, TIMEOUT = 35, ("2s", "1h"), "30min"
@@ -58,7 +73,7 @@ class SentTask[R](SentJob):
     _was_in_outbox: bool = field(default=False, repr=False, compare=False)
     _has_row: Callable[[], bool | None] | None = field(default=None, repr=False, compare=False)
     _is_id_chosen: bool = field(default=False, repr=False, compare=False)  # so an earlier job may have it
-    _commit: _outbox.Commit | None = field(default=None, repr=False, compare=False)  # with Django's "outbox": "all"
+    _commit: sending.Commit | None = field(default=None, repr=False, compare=False)  # with Django's "outbox": "all"
 
     def _check_commit(self) -> None:
         """Raises an error in place of a wait that would never end."""
@@ -100,7 +115,7 @@ class SentTask[R](SentJob):
                     raise
                 if time.monotonic() >= deadline:
                     raise ResultTimeout(f"The job was not cancelled. {error}. {IN_OUTBOX}") from None
-            _threads.pause(OUTBOX_POLL_SECONDS)
+            threads.pause(OUTBOX_POLL_SECONDS)
 
     def _info(self, seconds: float) -> JobInfo:
         info = super()._info(seconds)
@@ -120,7 +135,7 @@ class SentTask[R](SentJob):
                 raise
             if time.monotonic() >= deadline:
                 raise ResultTimeout(f"{error}. {IN_OUTBOX}") from None
-        _threads.pause(min(wait, OUTBOX_POLL_SECONDS))
+        threads.pause(min(wait, OUTBOX_POLL_SECONDS))
         return None
 
     def _other_task(self, seconds: float) -> str | None:
@@ -225,9 +240,9 @@ class Task[**P, R]:
     async def send_async(self, /, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
         """Like `send`. Cancelling it ends the retries, but its first attempt may still store the job."""
         connection = self._options.get("connection")
-        if _outbox.is_async(connection) and not any(map(inspect.iscoroutinefunction, self.app._before_send)):
+        if sending.is_async(connection) and not any(map(inspect.iscoroutinefunction, self.app._before_send)):
             sent, statements = self._rows([self._data(args, kwargs)])
-            await _outbox.insert_async(connection, self.queue, statements)
+            await sending.insert_async(connection, self.queue, statements)
             return sent[0]
         data = self._data(args, kwargs)
         return (await self._in_thread(lambda task: task._send([data])))[0]
@@ -245,7 +260,7 @@ class Task[**P, R]:
         return await task._in_thread(lambda same: same.batch(items, then=then, on_failure=on_failure, id=id))
 
     async def _in_thread[T](self, function: Callable[[Task[..., R]], T]) -> T:
-        connection = _sqlalchemy.unscoped(self._options.get("connection"))
+        connection = alchemy.unscoped(self._options.get("connection"))
         task = self if connection is None else self.options(connection=connection)
         return await self.app._in_thread(lambda: function(task), connection, self.app.queue(self.queue))
 
@@ -272,9 +287,9 @@ class Task[**P, R]:
         if (connection := task._connection()) is None or Capturing.gateway:
             summary = _batch.start(queue, task._upload(items, then, on_failure, {}), task._own_id(id))
             return Batch(queue, summary, task._result.unpack)
-        if _outbox.is_async(connection) and not _threads.this_thread.call:
+        if sending.is_async(connection) and not threads.this_thread.call:
             raise ValueError("Batches take no connection that is asynchronous, except in batch_async")
-        _outbox.check(NewJob(None, priority=task._options.get("priority", 0)))
+        sending.check(NewJob(None, priority=task._options.get("priority", 0)))
         items, fields = list(task._listed(items)), {"group": queue.group}
         options = {"connection": connection, "keep_result": "7d", "priority": task._options.get("priority", 0)}
         options |= {} if id is None else {"id": f"{STARTER}:{task._own_id(id)}"}
@@ -417,12 +432,12 @@ class Task[**P, R]:
 
     def _rows(
         self, jobs: list[dict[str, Any]], id: str | None = None
-    ) -> tuple[list[SentTask[R]], list[_outbox.Statement]]:
+    ) -> tuple[list[SentTask[R]], list[sending.Statement]]:
         if not self.app._outbox:
             raise ValueError("No worker would forward this job. Name the connection's database in App(outbox=...)")
         queue, options = self.app.queue(self.queue), self._send_options()
         new = [NewJob(data, **options) for data in jobs]
-        ids, statements = _outbox.prepare(queue, self.name, new, id)
+        ids, statements = sending.prepare(queue, self.name, new, id)
         return self.app._in_outbox(replace(self.job("0:0"), _task=self.name), new, ids), statements
 
     def _call_hook(self, hook: Callable[[], object]) -> object:
@@ -436,7 +451,7 @@ class Task[**P, R]:
         headers = dict(self._options.get("headers", {}))
         try:
             for hook in self.app._before_send:
-                _loop.finish_in_sender(self._call_hook(functools.partial(hook, self.name, headers)))
+                event_loop.finish_in_sender(self._call_hook(functools.partial(hook, self.name, headers)))
         except asyncio.CancelledError:
             log.warning("Task %s was not sent, because the send was cancelled during a before_send hook", self.name)
             raise
@@ -445,7 +460,7 @@ class Task[**P, R]:
     def _send(self, jobs: list[dict[str, Any]]) -> list[SentTask[R]]:
         if (connection := self._connection()) is not None:
             rows, statements = self._rows(jobs)
-            commit = _outbox.insert(connection, self.queue, statements)
+            commit = sending.insert(connection, self.queue, statements)
             return [replace(row, _commit=commit) for row in rows] if self.app._follows_transactions else rows
         options = self._send_options()
         sent = self.app.queue(self.queue)._send(self.name, [NewJob(data, **options) for data in jobs])
@@ -469,7 +484,7 @@ class Task[**P, R]:
         options = self._send_options()
         if (keep := options.pop("keep_result")) is not None:  # results must outlast the batch, which counts them
             fields["keep_ms"] = max(milliseconds("keep_result", keep, 1, KEEP_MS_MAX), milliseconds("", "7d"))
-        with _trace.sending(self.name, self.queue) as trace:
+        with tracing.sending(self.name, self.queue) as trace:
             for role, task in (("then", then), ("on_failure", on_failure)):
                 if isinstance(task, Task):
                     task._reject_connection()
@@ -534,12 +549,12 @@ class App:
         ids_per_task: bool | None = None, outbox: object = None, convert_dicts: bool | None = None,
         name: str | None = None, queues: Iterable[str] = (), queue: str = "tasks",
     ) -> None:
-        if not isinstance(queue, str) or not _outbox.is_queue_name(queue):
-            raise ValueError(f"{_outbox.NAME_RULE}, unlike {queue!r}")
+        if not isinstance(queue, str) or not sending.is_queue_name(queue):
+            raise ValueError(f"{sending.NAME_RULE}, unlike {queue!r}")
         self._default_queue, self._shared_queues, self._warned = queue, list(queues), set[str]()
-        if isinstance(queues, str) or not all(map(_outbox.is_queue_name, self._shared_queues)):
+        if isinstance(queues, str) or not all(map(sending.is_queue_name, self._shared_queues)):
             raise ValueError(f"queues must be a list of names of queues, not {queues!r}")
-        self.name, self._schedules, self._process_hooks = name, Schedules(name, group), _hooks.ProcessHooks()
+        self.name, self._schedules, self._process_hooks = name, Schedules(name, group), hooks.ProcessHooks()
         self._dsn = None if outbox is None or outbox is False else Dsn(outbox)
         self._outbox: Connector | None = self._dsn.connect if self._dsn else None
         self._ids_per_task = ids_per_task
@@ -556,9 +571,9 @@ class App:
         self._policy = Policy.parse(ATTEMPTS, BACKOFF, TIMEOUT, None)  # for a job whose task is unknown
         self._before_job: list[Callable[[Job], object]] = []
         self._after_job: list[Callable[[Job, BaseException | None], object]] = [
-            lambda *_: None if Capturing.gateway else _orm.close_old()  # a unit test keeps its transaction
+            lambda *_: None if Capturing.gateway else orm.close_old()  # a unit test keeps its transaction
         ]
-        self._around_job: list[_hooks.Around] = []
+        self._around_job: list[hooks.Around] = []
         self._before_send: list[Callable[[str, dict[str, str]], object]] = []
 
     @overload
@@ -683,7 +698,7 @@ class App:
 
         The hook is a plain or an async generator. The handler runs at its `yield`, which raises its errors.
         """
-        self._around_job.append(_hooks.around(hook))
+        self._around_job.append(hooks.around(hook))
         return hook
 
     def on_process_start[F: Callable[[], object]](self, hook: F) -> F:
@@ -778,7 +793,7 @@ class App:
             replace(
                 sent, id=f"id:{id if job.id is None else job.id}", _is_id_chosen=job.id is not None,
                 _was_in_outbox=not Capturing.gateway,
-                _has_row=None if Capturing.gateway else functools.partial(_outbox.has_row, self._outbox, id),
+                _has_row=None if Capturing.gateway else functools.partial(sending.has_row, self._outbox, id),
                 _replaces=job.id if job.replace else None,
             ) for job, id in zip(jobs, ids, strict=True)
         ]
@@ -796,7 +811,7 @@ class App:
     async def _in_thread[T](self, function: Callable[[], T], connection: object, queue: Queue) -> T:
         if connection is None or connection is False:
             return await queue._in_thread(function)
-        return await _threads.in_thread(function, _threads.DATABASE)
+        return await threads.in_thread(function, threads.DATABASE)
 
     def _known_queues(self) -> Container[str]:
         return {name for task in self.tasks.values() for name in self._queues_of(task)}
@@ -823,7 +838,7 @@ class App:
             job._policy = self.tasks[name]._policy
         try:
             for before in self._before_job:
-                _loop.finish(before(job), job)
+                event_loop.finish(before(job), job)
         except (PermanentFailure, Retry, Snooze):
             raise
         except Exception as error:
@@ -836,7 +851,7 @@ class App:
 
     def _run(self, job: Job) -> None:
         if self._before_job or self._around_job or len(self._after_job) > 1:
-            _hooks.isolate(self._run_with_hooks, job)
+            hooks.isolate(self._run_with_hooks, job)
         else:
             self._run_with_hooks(job)
 
@@ -849,7 +864,7 @@ class App:
         with job._span(name):
             task, error = None, None
             try:
-                _orm.close_broken()
+                orm.close_broken()
                 task = self._prepare(name, job)
                 job._keep(checked(self._call(task, job), task.function), task._result.pack)
             except BaseException as raised:
@@ -860,10 +875,10 @@ class App:
             finally:
                 for after in self._after_job:
                     try:
-                        _loop.finish(after(job, error), job)
+                        event_loop.finish(after(job, error), job)
                     except Exception:
                         log.exception("An after_job hook failed for job %s", job)
-                _loop.end(job)
+                event_loop.end(job)
 
     def _call(self, task: Task[..., Any], job: Job) -> object:
         job._policy = task._policy
@@ -876,22 +891,22 @@ class App:
             args.insert(0, Batch(self.queue(summary["queue"]), summary, task._parameters.batch.unpack))
         handler = limited(task.function, task._policy.soft_timeout_ms)
         if job._handler_variables is not None:  # the app has hooks
-            return _hooks.run_around(self._around_job, job, functools.partial(handler, *args, **kwargs))
-        return _loop.finish_handler(handler(*args, **kwargs), job)
+            return hooks.run_around(self._around_job, job, functools.partial(handler, *args, **kwargs))
+        return event_loop.finish_handler(handler(*args, **kwargs), job)
 
 
 class TaskWorker(Worker):
     _forwarder: Forwarder | None
-    _process_hooks: _hooks.ProcessHooks
+    _process_hooks: hooks.ProcessHooks
     _shares_loop: bool
 
     def _supervise(self) -> None:
         if not (self._shares_loop or self._process_hooks.on_start or self._process_hooks.on_stop):
             self._loop = None  # a coroutine that blocks must hold up neither other jobs nor the caller of run_async
         elif not self._loop:
-            _loop.own_loop().move_to_background()
-            self._loop = _loop.own_loop().loop
-        _loop.this_thread.borrowed = self._loop
+            event_loop.own_loop().move_to_background()
+            self._loop = event_loop.own_loop().loop
+        event_loop.this_thread.borrowed = self._loop
         super()._supervise()
 
     def _hold_leases(self, stall_seconds: float) -> None:

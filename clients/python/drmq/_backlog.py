@@ -7,8 +7,8 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._job import Job
-from ._values import BATCH_HEADER, KEEP_HEADER, SUMMARY_HEADER, encode
+from ._base.values import BATCH_HEADER, KEEP_HEADER, SUMMARY_HEADER, encode
+from ._jobs.job import Job
 lazy from ._capture import CapturedJob
 
 

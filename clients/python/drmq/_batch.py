@@ -12,11 +12,12 @@ from collections.abc import Callable, Container, Iterable, Iterator
 from typing import Any
 from urllib.parse import quote
 
-from ._errors import Error, GatewayError, JobFailed, NoResult, PermanentFailure, ResultTimeout
-from ._gateway import POLL_SECONDS
-from ._queue import BATCH_JOBS, Queue, SentJob, batches, deadline_of, value_of
-from ._threads import pause
-from ._values import Duration, encode
+from ._base.errors import Error, GatewayError, JobFailed, NoResult, PermanentFailure, ResultTimeout
+from ._base.gateway import POLL_SECONDS
+from ._base.threads import pause
+from ._base.values import Duration, encode
+from ._jobs.messages import BATCH_JOBS, batches
+from ._queue import Queue, SentJob, deadline_of, value_of
 
 STARTER = "drmq.batch"  # the task that every worker has, with which a batch passes through the outbox
 STARTER_KEY = "drmq-outbox:"  # all users share the idempotency keys with this prefix

@@ -12,15 +12,17 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
-from . import _loop, _threads
 from ._app import App, Task
 from ._backlog import Backlog, Entry
+from ._base import threads
+from ._base.errors import Error, GatewayError, JobFailed, JobNotFound, PermanentFailure, Snooze
+from ._base.reason import headline
+from ._base.values import KEEP_HEADER, encode
 from ._batch import Batch
-from ._errors import Error, GatewayError, JobFailed, JobNotFound, PermanentFailure, Snooze
-from ._job import Job, TaskJob, current
-from ._queue import Capturing, Queue
-from ._reason import headline
-from ._values import KEEP_HEADER, encode
+from ._jobs import event_loop
+from ._jobs.job import Job, TaskJob, current
+from ._jobs.messages import Capturing
+from ._queue import Queue
 
 
 @dataclass(frozen=True)
@@ -123,15 +125,15 @@ class Capture:
         loop = asyncio.get_running_loop()
 
         def run() -> list[CapturedJob]:
-            _loop.this_thread.borrowed = loop
+            event_loop.this_thread.borrowed = loop
             try:
                 return self.run(retry=retry, limit=limit)
             finally:
-                _loop.this_thread.borrowed = None
+                event_loop.this_thread.borrowed = None
 
         if "django.db" in sys.modules:  # the test's transaction belongs to the ORM's thread
             return list(await importlib.import_module("asgiref.sync").sync_to_async(run)())
-        return await _threads.call_async(run)
+        return await threads.call_async(run)
 
     def _attempt(self, app: App, entry: Entry, retry: bool) -> None:
         token = current.set(job := CapturingJob(entry.job.queue, entry.message()))

@@ -28,14 +28,14 @@ from multiprocessing.connection import Connection
 from types import ModuleType
 from typing import Any, cast
 
-from . import _loop
 from ._app import App
-from ._family import kill_family
-from ._job import ACK, CHECK_SECONDS, Outcome, Process, TaskJob, current
-from ._keeper import BEAT, LOST, RUNNING, STOP, Board, now_ms
-from ._log import log, log_to_stderr
-from ._signals import STOP_SIGNALS, Programs, handle
-from ._worker import exit_if_forked
+from ._base.log import log, log_to_stderr
+from ._base.signals import STOP_SIGNALS, Programs, handle
+from ._jobs import event_loop
+from ._jobs.job import ACK, CHECK_SECONDS, Outcome, Process, TaskJob, current
+from ._worker.family import kill_family
+from ._worker.keeper import BEAT, LOST, RUNNING, STOP, Board, now_ms
+from ._worker.worker import exit_if_forked
 
 PR_SET_PDEATHSIG = 1
 
@@ -220,9 +220,9 @@ def run_concurrently(app: App, parent: Parent, concurrency: int, max_memory: int
             Programs.sample()
             await asyncio.sleep(CHECK_SECONDS)
 
-    loop = _loop.own_loop().loop
+    loop = event_loop.own_loop().loop
     pool, reader = ThreadPoolExecutor(concurrency, "drmq-job"), threading.Thread(target=read, daemon=True)
-    _loop.share_while(beat())
+    event_loop.share_while(beat())
 
 
 def main(fd: int, board_fd: int, index: int, times_fd: int) -> None:

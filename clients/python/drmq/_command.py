@@ -10,12 +10,12 @@ import sys
 from pathlib import Path
 
 from . import _outbox_command
+from ._base.errors import Error
+from ._base.log import log, log_to_stderr
 from ._child import load
-from ._errors import Error
-from ._health import Health
-from ._log import log, log_to_stderr
-from ._sharing import SharingSupervisor
-from ._supervisor import Supervisor
+from ._worker.health import Health
+from ._worker.sharing import SharingSupervisor
+from ._worker.supervisor import Supervisor
 
 EPILOG = """\
 The gateway is that of the app, or else DRMQ_URL, with DRMQ_TOKEN or DRMQ_TOKEN_FILE, and DRMQ_CA.
@@ -126,4 +126,4 @@ def main() -> int:
     if not given.processes and (quota := cpu_quota()) <= cpus - 1:
         text = "Starting %d processes, one for each CPU, although the CPU quota is %g. Choose a number with --processes"
         log.warning(text, cpus, quota)
-    return supervisor.run(health, given.log_jobs)
+    return supervisor.run(health, given.log_jobs, _outbox_command.supervise_forwarder)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The on_dead callbacks of an app, and their argument. _letters.py sends them."""
+"""The on_dead callbacks of an app, and their argument. _worker/letters.py sends them."""
 
 import contextlib
 import json
@@ -7,12 +7,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from ._base.reason import describe
+from ._base.values import encode
 from ._batch import STARTER
-from ._job import REASON_BYTES_MAX, Job
-from ._letters import DEAD_TYPE, Callbacks, Message, callback_for
-from ._queue import Capturing, NewJob, message_of
-from ._reason import describe
-from ._values import encode
+from ._jobs.job import REASON_BYTES_MAX, Job
+from ._jobs.messages import Capturing, NewJob, message_of
+from ._worker.letters import DEAD_TYPE, Callbacks, Message, callback_for
 lazy from ._app import App, Task
 
 

@@ -22,10 +22,10 @@ from types import NoneType, SimpleNamespace, UnionType
 from typing import Any, get_args, get_origin
 from uuid import UUID
 
+from ._base.codec import MODEL, TAG, Codec
+from ._base.log import log
 from ._batch import Batch
-from ._codec import MODEL, TAG, Codec
-from ._log import log
-from ._signature import may_supply_arguments
+from ._jobs.signature import may_supply_arguments
 
 FIELDS = "__dataclass_fields__"
 RESULT = "the result"

@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import quote
 
-from ._errors import Error, GatewayError
-from ._log import log
+from ._base.errors import Error, GatewayError
+from ._base.log import log
 lazy from ._queue import Queue
 
 PAGE_MAX = 1000

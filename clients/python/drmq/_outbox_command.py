@@ -13,16 +13,16 @@ import time
 from collections.abc import Callable
 
 from ._app import App
+from ._base.errors import Error
+from ._base.log import log, log_to_stderr
+from ._base.signals import join
+from ._base.values import encode
 from ._child import load
-from ._errors import Error
-from ._family import spawn
-from ._forwarder import CLAIM_MS, LATE_MS, Forwarder, Summary
-from ._health import LOADING, STOPPING, Health
-from ._log import log, log_to_stderr
-from ._outbox_table import VERSION, Connector, Database, lenient
-from ._outbox_waits import reporting_waits
-from ._signals import join
-from ._values import encode
+from ._outbox.forwarder import CLAIM_MS, LATE_MS, Forwarder, Summary
+from ._outbox.table import VERSION, Connector, Database, lenient
+from ._outbox.waits import reporting_waits
+from ._worker.family import spawn
+from ._worker.health import LOADING, STOPPING, Health
 
 LISTED_ROWS = 100
 EXIT_SECONDS = CLAIM_MS / 1000

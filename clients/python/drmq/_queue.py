@@ -14,22 +14,18 @@ import time
 import traceback
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, cast
 from urllib.parse import quote
 
-from . import _monitor, _threads, _trace, _values
-from ._errors import Error, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout
-from ._gateway import POLL_SECONDS, Gateway
-from ._job import Backoff, Job, Policy
-from ._leases import Source
-from ._log import log
-from ._values import (
-    GROUP_HEADER,
-    KEEP_HEADER,
-    KEEP_MS_MAX,
+from . import _monitor
+from ._base import threads, tracing, values
+from ._base.errors import Error, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout
+from ._base.gateway import POLL_SECONDS, Gateway
+from ._base.log import log
+from ._base.values import (
     UNSTORED,
     Duration,
     Id,
@@ -40,105 +36,13 @@ from ._values import (
     encode,
     milliseconds,
 )
-from ._worker import Handler, Worker
+from ._jobs.job import Backoff, Job, Policy
+from ._jobs.messages import BATCH_JOBS, Capturing, NewJob, batches, message_of, warn_of_replaced_task
+from ._worker.leases import Source
+from ._worker.worker import Handler, Worker
 
-BATCH_JOBS = 1000
-BATCH_BYTES = 1 << 20
 TEST_URL = "DRMQ_TEST_URL"  # set by the pytest fixture
 INVALID_MESSAGE = re.compile(r"Invalid message (\d+), on line \d+(: .*) Nothing was sent\.$", re.DOTALL)
-
-
-@dataclass(frozen=True)
-class NewJob:
-    """A job with the options of `Queue.send`, for `Queue.send_many`.
-
-    Attributes:
-        data: The job's value, which is sent as JSON.
-        id: If a job with this id was sent before, that job is returned and no other is stored.
-        until_finished: The id counts only while its job is unfinished.
-        key: The job's key, such as a customer. A queue can order or limit its jobs by key.
-        delay: How long the job waits before it is due.
-        priority: From 0 to 3. Jobs with a higher priority run first.
-        keep_result: How long the handler's return value is stored, up to 30 days. By default it is not stored.
-        headers: Text for the handler and the hooks. Names must not start with "drmq-".
-        start_at: When the job is due, in place of a delay.
-        expires: No attempt starts after this time. A duration counts from when the job is due.
-        replace: This job takes the place of a waiting job with its id, or runs after a running one.
-        max_wait: With `replace`, the job is due at most this long after the first send that it has replaced.
-    """
-
-    data: Any
-    _: KW_ONLY
-    id: Id | None = None
-    until_finished: bool = False
-    key: str | None = None
-    delay: Duration | None = None
-    priority: int = 0
-    keep_result: Duration | None = None
-    headers: Mapping[str, str] | None = None
-    start_at: datetime | None = None
-    expires: Duration | datetime | None = None
-    replace: bool = False
-    max_wait: Duration | None = None
-
-
-def message_of(
-    job: NewJob, needs_id: bool = False, group: str | None = None, trace: Mapping[str, str] | None = None
-) -> dict[str, Any]:
-    message: dict[str, Any] = {"value": encode(job.data)}
-    if job.until_finished and (job.id is None or not needs_id):
-        raise ValueError("until_finished needs an id, and cannot be used in chains and batches")
-    if needs_id or job.id is not None:  # the brokers keep ids with this prefix apart, so that they evict no others
-        message["dedup_id"] = f"drmq-auto-{uuid.uuid4().hex}" if job.id is None else as_text(job.id)
-    if job.replace:
-        if job.id is None or job.until_finished:
-            raise ValueError("replace needs an id, and cannot be used with until_finished or in batches")
-        message["replace"] = True
-    if job.max_wait is not None:
-        if not job.replace:
-            raise ValueError("max_wait needs replace=True")
-        message["max_wait_ms"] = milliseconds("max_wait", job.max_wait, 1, _values.DELAY_MS_MAX)
-    if job.key is not None:
-        message["key"] = as_text(job.key)
-    if job.priority:
-        message["priority"] = job.priority
-    if job.delay and (delay_ms := milliseconds("delay", job.delay)):
-        message["delay_ms"] = delay_ms
-    if job.start_at is not None:
-        if job.delay is not None:
-            raise ValueError("Pass either delay or start_at")
-        message["deliver_at_ms"] = _values.epoch_ms("start_at", job.start_at)
-    if isinstance(job.expires, datetime):
-        message["expires_at_ms"] = _values.epoch_ms("expires", job.expires)
-        if message["expires_at_ms"] <= message.get("deliver_at_ms", 0):
-            raise ValueError("expires must be later than start_at")
-    elif job.expires is not None:
-        message["ttl_ms"] = milliseconds("expires", job.expires, 1)
-    headers = dict(trace or {})
-    for name, value in (job.headers or {}).items():
-        if not isinstance(name, str) or not isinstance(value, str):
-            raise TypeError(f"The header {name!r} and its value must be strings")
-        if name.lower().startswith("drmq-"):
-            raise ValueError(f"The header {name!r} is reserved, like all names that start with drmq-")
-        headers[name] = value
-    if job.keep_result is not None:
-        headers[KEEP_HEADER] = str(milliseconds("keep_result", job.keep_result, 1, KEEP_MS_MAX))
-        if group is not None:
-            headers[GROUP_HEADER] = group
-    if headers:
-        message["headers"] = headers
-    return message
-
-
-def batches(messages: list[str]) -> Iterator[list[str]]:
-    first = size = 0
-    for i, length in enumerate(len(message.encode()) for message in messages):
-        if i > first and (i - first == BATCH_JOBS or size + length > BATCH_BYTES):
-            yield messages[first:i]
-            first, size = i, 0
-        size += length
-    if messages:
-        yield messages[first:]
 
 
 def count_stored(error: GatewayError, earlier: list[dict[str, Any]], posted: int, total: int, has_ids: bool) -> None:
@@ -285,7 +189,7 @@ class SentJob:
 
     async def cancel_async(self) -> bool:
         """Like `cancel`, for a coroutine."""
-        return await _threads.call_async(self.cancel)
+        return await threads.call_async(self.cancel)
 
     def info(self) -> JobInfo:
         """Returns the job's state, attempts, error, times and worker. Raises JobNotFound or GatewayError."""
@@ -383,15 +287,6 @@ def is_importing() -> bool:
     return any("importlib._bootstrap" in frame.f_code.co_filename for frame, _ in traceback.walk_stack(None))
 
 
-class Capturing:
-    gateway: Any = None  # the Capture of a unit test, which takes the place of every gateway
-
-
-def warn_of_replaced_task(queue: str, id: object) -> None:
-    text = "The job with the id %r has replaced another task's job in queue %s. To keep them apart, use ids_per_task"
-    log.warning(text, id, queue)
-
-
 class Queue:
     """A topic, and the consumer group of its workers. A failed send is repeated until `timeout`.
 
@@ -414,7 +309,7 @@ class Queue:
         group: str | None = None, timeout: Duration = 30, ca: str | None = None,
         token_file: str | os.PathLike[str] | None = None, rate: Rate | None = None, concurrency: int | None = None,
     ) -> None:
-        self._limits = _values.limits_of(rate, concurrency)
+        self._limits = values.limits_of(rate, concurrency)
         self.name, self.group = name, "workers" if group is None else group
         self._result_group = group  # None leaves the choice to the broker
         self._declared_group = group  # for a new topic; the default group of a sender is only a guess
@@ -466,7 +361,7 @@ class Queue:
         return await self._in_thread(lambda: self.send(data, **options))
 
     async def _in_thread[T](self, function: Callable[[], T]) -> T:
-        return await _threads.in_thread(function, self._own_gateway.url)
+        return await threads.in_thread(function, self._own_gateway.url)
 
     def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
         """Stores several jobs with few requests.
@@ -486,7 +381,7 @@ class Queue:
         has_ids = any(job.id is not None for job in new)
         sent: list[SentJob] = []
         results: list[dict[str, Any]] = []
-        with _trace.sending(name, self.name) as trace:
+        with tracing.sending(name, self.name) as trace:
             # The jobs of a request must agree in the options until_finished and replace.
             requests = [
                 ("?dedup_until=finished" if until_finished else "", replace, batch)
@@ -516,12 +411,12 @@ class Queue:
         key = uuid.uuid4().hex if query or replace or not has_ids else None
         return self._produce(functools.partial(self._request, "POST", path, body, key))
 
-    def _chain(self, parent: Job, name: str, data: Any, options: Mapping[str, Any]) -> None:
+    def _chain(self, parent: Job, task: str | None, data: Any, options: Mapping[str, Any]) -> None:
         self._check_follows(parent._url_of and parent._url_of(parent.queue))
-        with _trace.sending(name, self.name) as trace:
+        with tracing.sending(task or self.name, self.name) as trace:
             message = message_of(NewJob(data, **options), False, self._result_group, trace)
             if "due_at" in parent._message:  # the jobs of a Capture have no history
-                message.setdefault("headers", {})[_values.PARENT_HEADER] = f"{parent.queue}/{parent.id}"
+                message.setdefault("headers", {})[values.PARENT_HEADER] = f"{parent.queue}/{parent.id}"
             parent._add_follow_up("jobs", encode(message | {"topic": self.name}))
 
     def _check_follows(self, url: str | None) -> None:

@@ -8,13 +8,13 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from ._errors import GatewayError
-from ._gateway import backoff
-from ._job import Job
-from ._leases import Source
-from ._log import log
+from ._base.errors import GatewayError
+from ._base.gateway import backoff
+from ._base.log import log
+from ._base.values import SCHEDULE_HEADER, Duration, encode, milliseconds
+from ._jobs.job import Job
 from ._queue import Queue
-from ._values import SCHEDULE_HEADER, Duration, encode, milliseconds
+from ._worker.leases import Source
 
 APP_HEADER = "x-drmq-app"
 NAME_MAX = 249

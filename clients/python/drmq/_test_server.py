@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Lends a running node, such as a container, to one test at a time. test-server.ts does the same for Node."""
+"""Lends a running node, such as a container, to one test at a time. testing/server.ts does the same for Node."""
 
 import errno
 import socket
@@ -8,8 +8,8 @@ import weakref
 from typing import Any
 from urllib.parse import quote
 
-from ._errors import Error, GatewayError
-from ._gateway import Gateway
+from ._base.errors import Error, GatewayError
+from ._base.gateway import Gateway
 from ._queue import fixture_gateway
 
 # This topic marks a node whose data belongs to tests. Only an empty node gets it.

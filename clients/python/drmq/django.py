@@ -20,15 +20,19 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from datetime import datetime
 from typing import Any
 
-from . import _app, _loop, _outbox, _threads
+from . import _app
+from ._base import threads
+from ._base.errors import GatewayError, JobNotFound, PermanentFailure, Snooze
+from ._base.log import log
+from ._base.values import decode_result, decode_text, encode, limits_of
 from ._batch import STARTER
-from ._errors import GatewayError, JobNotFound, PermanentFailure, Snooze
-from ._job import Job, Policy, UnknownTask, current_job
-from ._leases import Source
-from ._log import log
-from ._queue import Capturing, JobInfo, NewJob, Queue, SentJob
-from ._soft_timeout import limited
-from ._values import decode_result, decode_text, encode, limits_of
+from ._jobs import event_loop
+from ._jobs.job import Job, Policy, UnknownTask, current_job
+from ._jobs.messages import Capturing, NewJob
+from ._jobs.soft_timeout import limited
+from ._outbox import sending
+from ._queue import JobInfo, Queue, SentJob
+from ._worker.leases import Source
 
 __all__ = ["Backend", "app"]
 
@@ -63,7 +67,7 @@ first_backends: weakref.WeakValueDictionary[str, Backend] = weakref.WeakValueDic
 
 def with_orm(function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
     """Calls a function that may use the database. The library's own threads must not open connections."""
-    if call := _threads.this_thread.call:
+    if call := threads.this_thread.call:
         return call.await_in_caller(sync_to_async(function)(*args, **kwargs))
     return function(*args, **kwargs)
 
@@ -109,8 +113,8 @@ class TransactionalQueue(Queue):
         if is_single or (connection := self._app._default_connection(self.name)) is None:
             return super().send_many(jobs)
         new = [job if isinstance(job, NewJob) else NewJob(job) for job in jobs]
-        ids, statements = _outbox.prepare(self, self.name, new)
-        commit = _outbox.insert(connection, self.name, statements)
+        ids, statements = sending.prepare(self, self.name, new)
+        commit = sending.insert(connection, self.name, statements)
         sent: _app.SentTask[Any] = _app.SentTask(self, "", False, _commit=commit)
         return list(self._app._in_outbox(sent, new, ids))
 
@@ -295,7 +299,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             needs_orm = self.app._outbox or await is_atomic()
         except asyncio.CancelledError:  # a view has returned, for example. Like any send, it makes its first attempt
             with contextlib.suppress(GatewayError):
-                await sync_to_async(_threads.without_retries)(self.enqueue, task, args, kwargs)
+                await sync_to_async(threads.without_retries)(self.enqueue, task, args, kwargs)
             raise
         if needs_orm:
             return await super().aenqueue(task, args, kwargs)
@@ -303,7 +307,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
 
     async def aget_result(self, result_id: str) -> Any:
         """Like `get_result`. It leaves the thread of the ORM free while it waits for the gateway."""
-        return await _threads.call_async(self.get_result, result_id)
+        return await threads.call_async(self.get_result, result_id)
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         """Sends a task and returns its TaskResult. In a transaction, the task is sent after the commit."""
@@ -316,7 +320,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         if uses_outbox:
             assign(result, enqueued_at=timezone.now())
             statements = self._sender(task, result.id, result.enqueued_at)._rows([data], result.id)[1]
-            _outbox.insert(connection, task.queue_name, statements)
+            sending.insert(connection, task.queue_name, statements)
 
         def finish() -> None:
             try:
@@ -357,7 +361,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             given = [base.TaskContext(task_result=result), *args] if task.takes_context else args
             soft_ms = self.app._policy.soft_timeout_ms
             if inspect.iscoroutinefunction(task.func):  # so that a cancellation reaches it
-                value = _loop.finish_handler(limited(task.acall, soft_ms)(*given, **kwargs), job)
+                value = event_loop.finish_handler(limited(task.acall, soft_ms)(*given, **kwargs), job)
             else:
                 value = limited(task.call, soft_ms)(*given, **kwargs)
             try:

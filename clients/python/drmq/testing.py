@@ -18,9 +18,9 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from . import _test_server
+from ._base.errors import Error
+from ._base.gateway import Gateway
 from ._capture import Capture, CapturedJob
-from ._errors import Error
-from ._gateway import Gateway
 from ._queue import Queue
 
 __all__ = ["Capture", "CapturedJob", "TemporaryNode"]

@@ -11,7 +11,8 @@ import pytest
 from async_app import coroutine, plain
 
 import drmq
-from drmq import _gateway, _threads
+from drmq._base import gateway
+from drmq._base.threads import THREADS
 from drmq.testing import Capture, TemporaryNode
 from support import WAIT, lines, until, values
 
@@ -108,7 +109,7 @@ def failing(monkeypatch: pytest.MonkeyPatch) -> list[threading.Thread]:
         return 3600
 
     threads: list[threading.Thread] = []
-    monkeypatch.setattr(_gateway, "backoff", backoff)
+    monkeypatch.setattr(gateway, "backoff", backoff)
     return threads
 
 
@@ -122,7 +123,7 @@ def test_an_outage_leaves_the_pool_free_and_cancelled_calls_end(drmq_node: Tempo
         asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
         calls: list[Any] = [job.cancel_async(), drmq.call_async(job.status), job.result_async(), queue.send_async(0)]
         waiting = asyncio.gather(*calls, *(task.send_async() for _ in range(100)), return_exceptions=True)
-        await asyncio.wait_for(asyncio.to_thread(until, lambda: len(failing) == _threads.THREADS + 2), WAIT)
+        await asyncio.wait_for(asyncio.to_thread(until, lambda: len(failing) == THREADS + 2), WAIT)
         waiting.cancel()
         with pytest.raises(asyncio.CancelledError):
             await waiting

@@ -38,8 +38,8 @@ def test_a_capture_and_a_process_pool_pass_a_snooze_on(drmq_capture: Capture) ->
 
 def test_a_snooze_is_no_error_in_a_trace(monkeypatch: pytest.MonkeyPatch) -> None:
     api = MagicMock()
-    monkeypatch.setattr(drmq._trace, "api", lambda: (api, api, api))
-    with pytest.raises(drmq.Snooze), drmq._trace.processing("task", "queue", "0:0", {}):
+    monkeypatch.setattr(drmq._base.tracing, "api", lambda: (api, api, api))
+    with pytest.raises(drmq.Snooze), drmq._base.tracing.processing("task", "queue", "0:0", {}):
         raise drmq.Snooze(1)
     api.get_tracer().start_as_current_span().__exit__.assert_called_once_with(None, None, None)
 
@@ -115,7 +115,7 @@ def test_replacing_another_task_logs_a_warning(drmq_node: TemporaryNode, caplog:
 def test_a_running_worker_logs_each_new_limit_once(
     drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("drmq._leases.SETTINGS_SECONDS", 0.05)
+    monkeypatch.setattr("drmq._worker.leases.SETTINGS_SECONDS", 0.05)
     queue = drmq.Queue("q", group="limited")
     with queue.worker(lambda job: None):
         queue._request("PATCH", "/consumer-groups/limited/settings", '{"rate":"5/s"}')

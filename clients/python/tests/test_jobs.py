@@ -277,7 +277,7 @@ def test_a_missing_route_is_not_taken_for_a_missing_job(drmq_node: TemporaryNode
 
 
 def test_a_distant_worker_has_several_requests_in_flight(queue: drmq.Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    once, in_flight, overlapping, seen = drmq._gateway.Gateway.once, list[str](), set(), list[int]()
+    once, in_flight, overlapping, seen = drmq._base.gateway.Gateway.once, list[str](), set(), list[int]()
 
     def delayed(gateway: Any, method: str, path: str, *arguments: Any, **options: Any) -> Any:
         if (route := path.rsplit("/")[-1]) in in_flight:
@@ -290,8 +290,8 @@ def test_a_distant_worker_has_several_requests_in_flight(queue: drmq.Queue, monk
             in_flight.remove(route)
 
     queue.send_many(range(600))
-    monkeypatch.setattr("drmq._leases.LEASES_MAX", 10)
-    monkeypatch.setattr("drmq._gateway.Gateway.once", delayed)
+    monkeypatch.setattr("drmq._worker.leases.LEASES_MAX", 10)
+    monkeypatch.setattr("drmq._base.gateway.Gateway.once", delayed)
     with queue.worker(lambda job: seen.append(job.data), concurrency=8, lease="1h"):
         until(lambda: len(seen) >= 600)
     assert sorted(seen) == list(range(600)) and overlapping >= {"receive", "ack"}

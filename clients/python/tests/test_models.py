@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import enum
+import pkgutil
 import random
 import subprocess
 import sys
@@ -18,7 +19,7 @@ import pydantic
 import pytest
 
 import drmq
-from drmq._reason import describe
+from drmq._base.reason import describe
 from drmq.testing import Capture, TemporaryNode
 from support import WAIT
 
@@ -234,6 +235,16 @@ def test_a_long_error_keeps_its_ends_and_its_root_cause() -> None:
     assert describe(SyntaxError("bad", ("f", 1, 1, "x")), 1024) == "SyntaxError: bad"
     group = ExceptionGroup("both", [KeyError(1), OSError(2)])
     assert describe(group, 1024).splitlines()[1:] == ["Including: KeyError: 1", "Including: OSError: 2"]
+
+
+@pytest.mark.parametrize("path", [
+    "_errors.Error", "_errors.GatewayError", "_errors.JobNotFound", "_errors.ResultTimeout", "_supervisor.WorkerDied",
+    "_soft_timeout.SoftCancellation", "_soft_timeout.SoftInterrupt", "_models.InvalidValue", "_queue.NewJob",
+    "_queue.JobInfo", "_queue.JobStatus", "_monitor.FailedJob", "_monitor.QueueCounts", "_dead.DeadJob",
+])
+def test_a_class_keeps_the_name_that_dead_letters_and_pickles_have(path: str) -> None:
+    cls = pkgutil.resolve_name(f"drmq.{path}")
+    assert f"{cls.__module__}.{cls.__qualname__}" == f"drmq.{path}"
 
 
 def test_workers_rebuild_models_and_store_causes(drmq_node: TemporaryNode) -> None:

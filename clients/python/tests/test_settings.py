@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 import drmq
-from drmq._dsn import Dsn
+from drmq._outbox.dsn import Dsn
 from support import WAIT
 
 psycopg, sqlalchemy = pytest.importorskip("psycopg"), pytest.importorskip("sqlalchemy")

@@ -90,7 +90,7 @@ def test_a_busy_queue_does_not_starve_another(app: drmq.App) -> None:
 
 
 def test_a_slow_job_is_logged(app: drmq.App, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("drmq._leases.SLOW_SECONDS", 0.01)
+    monkeypatch.setattr("drmq._worker.leases.SLOW_SECONDS", 0.01)
     slow = app.task(name="slow", keep_result="1h", attempts=1)(lambda: until(lambda: "been running for" in caplog.text))
     with app.worker():
         assert slow.send().result(WAIT) is None

@@ -121,8 +121,8 @@ def test_without_the_value_all_a_direct_send_in_a_transaction_warns_once(site, d
 
 
 def test_a_commit_is_announced_after_its_end(site, postgres, monkeypatch):
-    monkeypatch.setattr(drmq._outbox.Waker, "next_time", 0)
-    with drmq._outbox_table.connector("")() as listener:
+    monkeypatch.setattr(drmq._outbox.sending.Waker, "next_time", 0)
+    with drmq._outbox.table.connector("")() as listener:
         listener.execute("LISTEN drmq_outbox")
         with transaction.atomic("postgres"):
             site.double.using(backend="postgres").enqueue(1)
@@ -243,7 +243,7 @@ def test_async_calls_leave_the_thread_of_the_orm_free_during_an_outage(site, drm
             assert (await waiting).status == "READY"
 
     has_failed = threading.Event()
-    monkeypatch.setattr(drmq._gateway, "backoff", lambda _: has_failed.set() or 0.05)
+    monkeypatch.setattr(drmq._base.gateway, "backoff", lambda _: has_failed.set() or 0.05)
     async_to_sync(main)()
     with transaction.atomic():
         assert async_to_sync(site.double.aenqueue)(3).enqueued_at is None  # it waits for the commit

@@ -653,7 +653,7 @@ def test_a_worker_replaces_its_forwarder_which_ends_with_it(start, command, node
 def test_senders_of_both_libraries_need_only_insert_and_notify_after_the_commit(start, node, sql, monkeypatch):
     sql("DROP ROLE IF EXISTS sender; CREATE ROLE sender LOGIN; GRANT USAGE ON SCHEMA public TO sender;"
         "GRANT INSERT (id, queue, data, options) ON drmq_outbox TO sender")
-    monkeypatch.setattr(drmq._outbox.Waker, "next_time", 0)
+    monkeypatch.setattr(drmq._outbox.sending.Waker, "next_time", 0)
     with psycopg.connect(autocommit=True) as listener, psycopg.connect(user="sender", autocommit=True) as connection:
         listener.execute("LISTEN drmq_outbox")
         echo.options(connection=connection).send(1)

@@ -38,7 +38,7 @@ def table(postgres):
 
 @pytest.fixture
 def rows(table):
-    drmq._outbox.warn_once_of_autocommit.cache_clear()
+    drmq._outbox.sending.warn_once_of_autocommit.cache_clear()
     with psycopg.connect(autocommit=True) as connection:
         connection.execute("DELETE FROM drmq_outbox")
         yield lambda: connection.execute("SELECT data, version FROM drmq_outbox ORDER BY seq").fetchall()

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
-from drmq._health import Health
+from drmq._worker.health import Health
 
 from test_workers import HERE, TASKS, WAIT, case, lines
 from waiting import until

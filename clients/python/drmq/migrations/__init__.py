@@ -2,8 +2,8 @@
 import importlib
 from typing import Any
 
-from drmq._outbox_table import MIGRATIONS
-from drmq._outbox_waits import reporting_waits
+from drmq._outbox.table import MIGRATIONS
+from drmq._outbox.waits import reporting_waits
 
 migrations: Any = importlib.import_module("django.db.migrations")
 

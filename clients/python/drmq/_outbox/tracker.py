@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Remembers where the rows of an outbox in PostgreSQL can be. clients/node/src/outbox-tracker.ts has the same rules.
+"""Remembers where the rows of an outbox in PostgreSQL can be. clients/node/src/outbox/tracker.ts has the same rules.
 
 An ordinary poll starts at the beginning of an index. That is slow while an open snapshot keeps the deleted rows, and
 if a table of the earlier schema has blocked rows. The forwarder then polls through a tracker instead.
@@ -16,7 +16,7 @@ import collections
 import re
 import time
 
-from ._outbox_table import BY_INDEX, VERSION, Database
+from .table import BY_INDEX, VERSION, Database
 
 FIRST, END = -2**63 + 1, 2**63 - 1
 EVERYTHING = f"{{[{FIRST},{END})}}"

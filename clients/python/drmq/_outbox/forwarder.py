@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Moves the rows of the outbox to their queues. clients/node/src/forwarder.ts follows the same rules.
+"""Moves the rows of the outbox to their queues. clients/node/src/outbox/forwarder.ts follows the same rules.
 
 1. A forwarder commits a claim on some rows, sends them with their ids, and deletes them. It holds no lock meanwhile,
    and starts no send after the claim has ended. The order of commits does not matter.
@@ -28,15 +28,16 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from ._election import FOLLOW_SECONDS, REGISTER_SECONDS, Election, add_sender, other_senders, secret
-from ._errors import GatewayError
-from ._gateway import backoff
-from ._log import log
-from ._outbox import JOB_BYTES_MAX, NAME_RULE, WAKE_SECONDS, is_queue_name
-from ._outbox_table import BY_INDEX, VERSION, Connector, Database, lenient
-from ._outbox_tracker import Tracker
-from ._queue import BATCH_BYTES, BATCH_JOBS, Queue, warn_of_replaced_task
-from ._values import encode
+from .._base.errors import GatewayError
+from .._base.gateway import backoff
+from .._base.log import log
+from .._base.values import encode
+from .._jobs.messages import BATCH_BYTES, BATCH_JOBS, warn_of_replaced_task
+from .destination import Destination
+from .election import FOLLOW_SECONDS, REGISTER_SECONDS, Election, add_sender, other_senders, secret
+from .sending import JOB_BYTES_MAX, NAME_RULE, WAKE_SECONDS, is_queue_name
+from .table import BY_INDEX, VERSION, Connector, Database, lenient
+from .tracker import Tracker
 
 CLAIM_MS = 5000
 CLAIM_QUEUES = 50
@@ -127,9 +128,9 @@ class Summary(NamedTuple):
 class Forwarder:
     _tracker: Tracker  # of the current connection
 
-    def __init__(self, connect: Connector, queue_of: Callable[[str], Queue]) -> None:
+    def __init__(self, connect: Connector, queue_of: Callable[[str], Destination]) -> None:
         self._connect, self._queue_of = connect, queue_of
-        self._queues: dict[bytes, Queue] = {}
+        self._queues: dict[bytes, Destination] = {}
         self._pauses: dict[bytes, tuple[float, int]] = {}  # by queue: the end, and the failures in a row
         self._restored = defaultdict[bytes, set[str]](set)  # by queue: the ids of repeated rows that were stored
         self._next_times: dict[object, float] = {}
@@ -216,7 +217,7 @@ class Forwarder:
     def _elapsed_ms(self) -> float:
         return (time.monotonic() - self._begin) * 1000
 
-    def _queue(self, name: bytes) -> Queue:
+    def _queue(self, name: bytes) -> Destination:
         if not is_queue_name(lenient(name)):
             raise GatewayError(NAME_RULE, 400)
         if name not in self._queues:
@@ -426,7 +427,7 @@ class Forwarder:
                 row.due_ms = max(1, min(due_ms, row.claimed_ms + DEFER_MS))
         return [row for row in rows if not row.due_ms]
 
-    def _was_not_stored(self, queue: Queue, row: Row, senders: list[str]) -> bool:
+    def _was_not_stored(self, queue: Destination, row: Row, senders: list[str]) -> bool:
         """Rule 3. Otherwise the row is stored or held. An unrelated user's job with the same id must not count."""
         headers = {"Drmq-Senders": ",".join(senders)} if senders and row.has_chosen_id else {}
 
@@ -456,7 +457,7 @@ class Forwarder:
             row.hold(UNKNOWN)
         return False
 
-    def _send(self, queue: Queue, rows: list[Row], headers: dict[str, str]) -> None:
+    def _send(self, queue: Destination, rows: list[Row], headers: dict[str, str]) -> None:
         if rows[0].replaces and len(rows) > REPLACING_ROWS:
             self._send(queue, rows[:REPLACING_ROWS], headers)
             return self._send(queue, rows[REPLACING_ROWS:], headers)

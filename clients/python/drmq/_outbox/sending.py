@@ -15,11 +15,13 @@ import uuid
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from . import _sqlalchemy, _threads, _trace
-from ._log import log
-from ._outbox_table import VERSION, Connector, Database, vendor_of
-from ._queue import Capturing, NewJob, Queue, message_of
-from ._values import encode
+from .._base import threads, tracing
+from .._base.log import log
+from .._base.values import encode
+from .._jobs.messages import Capturing, NewJob, message_of
+from . import alchemy
+from .destination import Destination
+from .table import VERSION, Connector, Database, vendor_of
 
 INSERT_ROWS = 1000
 ID_BYTES_MAX = 255
@@ -61,12 +63,14 @@ def check(job: NewJob) -> None:
         raise ValueError("until_finished cannot be combined with expires")
 
 
-def prepare(queue: Queue, name: str, jobs: list[NewJob], id: str | None = None) -> tuple[list[str], list[Statement]]:
+def prepare(
+    queue: Destination, name: str, jobs: list[NewJob], id: str | None = None
+) -> tuple[list[str], list[Statement]]:
     """Returns the ids of the jobs' rows, and the statements that insert them. `id` names the row of a single job."""
     if not is_queue_name(queue.name):
         raise ValueError(f"{NAME_RULE}, unlike {queue.name!r}")
     rows = []
-    with _trace.sending(name, queue.name) as trace:
+    with tracing.sending(name, queue.name) as trace:
         for job in jobs:
             check(job)
             options = message_of(job, job.id is not None, queue._result_group, trace)
@@ -92,7 +96,7 @@ def prepare(queue: Queue, name: str, jobs: list[NewJob], id: str | None = None) 
 def is_async(connection: Any) -> bool:
     """Whether it is a connection of asyncpg, or an async one of psycopg or SQLAlchemy."""
     is_psycopg = hasattr(connection, "pgconn") and inspect.iscoroutinefunction(getattr(connection, "execute", None))
-    return is_psycopg or hasattr(connection, "is_in_transaction") or _sqlalchemy.is_async(connection)
+    return is_psycopg or hasattr(connection, "is_in_transaction") or alchemy.is_async(connection)
 
 
 class Waker:
@@ -149,14 +153,14 @@ class Commit:
 def insert(connection: Any, queue: str, statements: list[Statement]) -> Commit | None:
     if Capturing.gateway:
         return None
-    if call := _threads.this_thread.call:
-        _threads.pause(0)
+    if call := threads.this_thread.call:
+        threads.pause(0)
         if is_async(connection):
             call.await_in_caller(insert_async(connection, queue, statements))
             return None
-    if _sqlalchemy.is_sync(connection):
+    if alchemy.is_sync(connection):
         for rows, has_version in statements:
-            if has_committed(_sqlalchemy.insert(connection, COLUMNS + ("version",) * has_version, rows)):
+            if has_committed(alchemy.insert(connection, COLUMNS + ("version",) * has_version, rows)):
                 warn_once_of_autocommit()
         return None
     if is_async(connection) or not hasattr(connection, "cursor") or inspect.iscoroutinefunction(connection.cursor):
@@ -185,8 +189,8 @@ def numbered(text: str) -> str:
 
 
 async def insert_async(connection: Any, queue: str, statements: list[Statement]) -> None:
-    if _sqlalchemy.is_async(connection):
-        await _sqlalchemy.unscoped(connection).run_sync(insert, queue, statements)
+    if alchemy.is_async(connection):
+        await alchemy.unscoped(connection).run_sync(insert, queue, statements)
         return
     is_psycopg = hasattr(connection, "pgconn")
     for text, values in map(Statement.for_driver, statements):

@@ -7,8 +7,8 @@ import sys
 from types import AsyncGeneratorType, FunctionType, GeneratorType
 from typing import Any
 
-from ._errors import PermanentFailure
-from ._log import log
+from .._base.errors import PermanentFailure
+from .._base.log import log
 
 ADVICE = "A handler must be a plain or an async function without yield"
 

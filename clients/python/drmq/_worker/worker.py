@@ -11,15 +11,16 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from . import _loop, _orm, _threads
-from ._errors import Error
-from ._generators import check_handler, checked
-from ._job import RELEASE, Job, Outcome, Policy, current
-from ._keeper import RUNNING, Board
-from ._leases import LeaseHolder, Source, Workers
-from ._log import log
-from ._signals import join
-from ._values import Duration
+from .._base import threads
+from .._base.errors import Error
+from .._base.log import log
+from .._base.signals import join
+from .._base.values import Duration
+from .._jobs import event_loop, orm
+from .._jobs.generators import check_handler, checked
+from .._jobs.job import RELEASE, Job, Outcome, Policy, current
+from .keeper import RUNNING, Board
+from .leases import LeaseHolder, Source, Workers
 
 STALL_SECONDS = 1800.0  # how long a handler without a time limit may hold the GIL
 
@@ -143,12 +144,12 @@ class Worker(LeaseHolder):
 
     def _call(self, job: Job) -> None:
         with job._span(job.queue):
-            _orm.close_broken()
-            value = _loop.finish_handler(self._handler(job._begin()), job)  # a lambda may call an async function
+            orm.close_broken()
+            value = event_loop.finish_handler(self._handler(job._begin()), job)  # a lambda may call an async function
             job._keep(checked(value, self._handler))
 
     def _run_jobs(self) -> None:
-        _loop.this_thread.borrowed = self._loop
+        event_loop.this_thread.borrowed = self._loop
         while job := self._started.get():
             if not self._confirm_start(job):
                 self._finish(job, RELEASE)
@@ -165,7 +166,7 @@ class Worker(LeaseHolder):
 
     def _start_task(self, job: Job) -> None:
         async def run() -> None:
-            if job._message.get("confirm") and not await _threads.call_async(self._confirm_start, job):
+            if job._message.get("confirm") and not await threads.call_async(self._confirm_start, job):
                 self._finish(job, RELEASE)
                 return
             current.set(job)

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from ._errors import GatewayError
-from ._threads import pause, this_thread
+from .errors import GatewayError
+from .threads import pause, this_thread
 
 # The gateway gives up on the brokers after 10 s, and closes a connection that is idle for 75 s.
 RESPONSE_SECONDS = 15.0

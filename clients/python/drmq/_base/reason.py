@@ -8,7 +8,7 @@ import traceback
 from collections.abc import Iterator
 
 ERRORS_MAX = 6
-OWN = os.path.dirname(__file__) + os.sep
+OWN = os.path.dirname(os.path.dirname(__file__)) + os.sep
 STDLIB = sysconfig.get_path("stdlib") + os.sep
 MORE = "\n  ..."
 

@@ -15,11 +15,11 @@ import time
 from collections import deque
 from typing import Any
 
-from ._family import has_programs, kill_family
-from ._job import RELEASE, Job, Outcome
-from ._keeper import BEAT, LOST, RUNNING, STOP, now_ms
-from ._log import log
-from ._supervisor import GRACE_SECONDS, IDLE_SECONDS, Child, Supervisor, WorkerDied
+from .._base.log import log
+from .._jobs.job import RELEASE, Job, Outcome
+from .family import has_programs, kill_family
+from .keeper import BEAT, LOST, RUNNING, STOP, now_ms
+from .supervisor import GRACE_SECONDS, IDLE_SECONDS, Child, Supervisor, WorkerDied
 
 BLOCKED_SECONDS = 1.0  # a child whose event loop has not run for this long gets no jobs
 HELD_UP_SECONDS = 0.5  # after this time, the loop counts as blocked for the time limits

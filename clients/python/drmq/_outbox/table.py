@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The schema of the outbox, and the connection of a forwarder. clients/node/src/outbox-table.ts has the same SQL."""
+"""The schema of the outbox, and the connection of a forwarder. clients/node/src/outbox/table.ts has the same SQL."""
 
 import importlib
 import re
@@ -9,8 +9,8 @@ import threading
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from ._errors import Error
-from ._gateway import detect_vanishing
+from .._base.errors import Error
+from .._base.gateway import detect_vanishing
 
 VERSION = 2  # only a row that replaces a job needs it, because forwarders of version 1 could lose or reorder those
 NOW = "(extract(epoch FROM statement_timestamp()) * 1000)::bigint"

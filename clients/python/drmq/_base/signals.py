@@ -14,7 +14,7 @@ import time
 from concurrent.futures import BrokenExecutor
 from typing import Any
 
-from ._reason import related
+from .reason import related
 
 STOP_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGINT", "SIGHUP") if hasattr(signal, name)]
 STOP_STATUSES = [status for number in STOP_SIGNALS for status in (-number, 128 + number)]  # the latter from a shell

@@ -9,9 +9,9 @@ import inspect
 from collections.abc import Awaitable
 from typing import Any
 
-from ._errors import PermanentFailure
-from ._job import Job, current
-from ._log import log
+from .._base.errors import PermanentFailure
+from .._base.log import log
+from .job import Job, current
 
 CANCEL_SECONDS = 5.0
 

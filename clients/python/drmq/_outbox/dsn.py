@@ -8,8 +8,8 @@ from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote, unquote, unquote_plus
 
-from ._errors import Error
-from ._outbox_table import connector
+from .._base.errors import Error
+from .table import connector
 
 FORM = 'The option outbox must be for PostgreSQL, as in "postgresql://USER:PASSWORD@HOST/NAME" or "dbname=NAME"'
 ENCODING = "In a password, write @ as %40, / as %2F and % as %25"

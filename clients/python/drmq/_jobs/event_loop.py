@@ -14,8 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context, ContextVar, Token, copy_context
 from typing import Any
 
-from . import _gathered, _threads
-from ._job import Job, Process
+from .._base import threads
+from . import gathered
+from .job import Job, Process
 
 type Variables = Mapping[ContextVar[Any], Any]
 
@@ -177,7 +178,7 @@ def finish_handler(value: object, job: Job) -> Any:
         return value
     # Version 0.8 closed the loop after each of these attempts, and programs rely on that to end the rest of a gather.
     if ("django.db" in sys.modules and not Process.loop) if job._is_task else not this_thread.borrowed:
-        value = _gathered.cancel_before_retry(value, job)
+        value = gathered.cancel_before_retry(value, job)
     return finish(job._await(value), job if job._async_task else None)
 
 
@@ -194,7 +195,7 @@ def finish_in_sender(value: object) -> None:
     """
     if not inspect.isawaitable(value):
         return
-    call, blocked = _threads.this_thread.call, asyncio._get_running_loop()
+    call, blocked = threads.this_thread.call, asyncio._get_running_loop()
     loop = call.loop if call else this_thread.borrowed or Process.loop
     if asyncio.isfuture(value) and (blocked or value.get_loop() is not loop):
         return

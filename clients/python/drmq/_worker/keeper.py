@@ -18,11 +18,11 @@ import time
 from pathlib import Path
 from typing import Any
 
-from ._errors import GatewayError
-from ._family import kill_family, spawn
-from ._gateway import Gateway
-from ._log import log
-from ._values import encode
+from .._base.errors import GatewayError
+from .._base.gateway import Gateway
+from .._base.log import log
+from .._base.values import encode
+from .family import kill_family, spawn
 
 LEASES_MAX = 1000  # in one request
 HEARTBEAT, EXTENDED_UNTIL = 0, 1  # the cells of a board, in milliseconds of the monotonic clock
@@ -68,8 +68,8 @@ class Keeper:
     def __init__(self, gateway: Gateway, board: Board, lease_ms: int, stall_seconds: float) -> None:
         self._lock = threading.Lock()
         self._process: subprocess.Popen[bytes] | None = None
-        program = f"import sys; del sys.path[0]; sys.path.append({str(Path(__file__).parents[1])!r})\n"
-        program += "from drmq._keeper import main; main()"
+        program = f"import sys; del sys.path[0]; sys.path.append({str(Path(__file__).parents[2])!r})\n"
+        program += "from drmq._worker.keeper import main; main()"
         try:
             if getattr(sys, "frozen", False) or not Path(sys.executable or "").name.lower().startswith("py"):
                 raise OSError(f"{sys.executable!r} is not a Python interpreter")

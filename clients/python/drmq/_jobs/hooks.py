@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from contextvars import copy_context
 from typing import Any
 
-from . import _loop
-from ._job import Job
-from ._log import log
+from .._base.log import log
+from . import event_loop
+from .job import Job
 
 type Around = Callable[[Job], contextlib.AbstractContextManager[object]]
 UNSET = object()
@@ -22,10 +22,10 @@ class AsyncAround:
         self._manager, self._job = manager, job
 
     def __enter__(self) -> None:
-        _loop.finish(self._job._await(self._manager.__aenter__()), self._job)
+        event_loop.finish(self._job._await(self._manager.__aenter__()), self._job)
 
     def __exit__(self, *error: Any) -> None:
-        _loop.finish(self._manager.__aexit__(*error), self._job)
+        event_loop.finish(self._manager.__aexit__(*error), self._job)
 
 
 def around(hook: Callable[[Job], Any]) -> Around:
@@ -51,9 +51,9 @@ def isolate(run: Callable[[Job], None], job: Job) -> None:
 def run_handler(job: Job, handler: Callable[[], object]) -> object:
     before = copy_context()
     try:
-        return _loop.finish_handler(handler(), job)
+        return event_loop.finish_handler(handler(), job)
     finally:
-        changed = _loop.changes(before, copy_context())
+        changed = event_loop.changes(before, copy_context())
         job._handler_variables = {name: (before.get(name, UNSET), value) for name, value in changed.items()}
 
 
@@ -77,11 +77,11 @@ class ProcessHooks:
 
     def start(self) -> None:
         for hook in self.on_start:
-            _loop.finish(hook())
+            event_loop.finish(hook())
 
     def stop(self) -> None:
         for hook in reversed(self.on_stop):
             try:
-                _loop.finish(hook())
+                event_loop.finish(hook())
             except Exception:
                 log.exception("An on_process_stop hook failed")

@@ -11,12 +11,12 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from ._codec import TAG
-from ._errors import GatewayError
-from ._gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
-from ._job import DECLINE_MS_MAX, NAME_MAX, TaskJob, reason_json
-from ._log import log
-from ._values import PARENT_HEADER, SUMMARY_HEADER, encode
+from .._base.codec import TAG
+from .._base.errors import GatewayError
+from .._base.gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
+from .._base.log import log
+from .._base.values import PARENT_HEADER, SUMMARY_HEADER, encode
+from .._jobs.job import DECLINE_MS_MAX, NAME_MAX, TaskJob, reason_json
 
 DEAD_TYPE = "drmq.dead"
 RUN_NAME = "drmq.on_dead"  # in the history, where the letter would otherwise count as a success of its task

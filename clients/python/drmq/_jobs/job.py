@@ -13,14 +13,14 @@ import random
 import re
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
-from . import _trace, _values
-from ._errors import Error, PermanentFailure, Retry, Snooze
-from ._log import log
-from ._reason import describe, headline
-from ._signals import is_from_stop
-from ._values import (
+from .._base import tracing, values
+from .._base.errors import Error, PermanentFailure, Retry, Snooze
+from .._base.log import log
+from .._base.reason import describe, headline
+from .._base.signals import is_from_stop
+from .._base.values import (
     BATCH_HEADER,
     DELAY_MS_MAX,
     KEEP_HEADER,
@@ -31,10 +31,7 @@ from ._values import (
     encode,
     milliseconds,
 )
-
-if TYPE_CHECKING:
-    from ._loop import JobTask
-    from ._queue import Queue
+lazy from .event_loop import JobTask
 
 RESULT_BYTES_MAX = 200_000
 PROGRESS_BYTES_MAX = REASON_BYTES_MAX = 1024
@@ -122,6 +119,12 @@ class UnknownTask(Error, LookupError):
     """This worker cannot run the job, but a newer one may."""
 
 
+class ChainTarget(Protocol):
+    """A `Queue`, as the destination of `Job.chain`."""
+
+    def _chain(self, parent: Job, task: str | None, data: Any, options: Mapping[str, Any]) -> None: ...
+
+
 class Job:
     """A running job. The handler of a plain queue gets it as its argument, and a task from `current_job`.
 
@@ -144,7 +147,7 @@ class Job:
     _result = _follow_up = _progress = _sent_progress = ""  # as JSON for the gateway
     _chained: dict[str, list[str]] | None = None
     _async_task: JobTask | None = None  # if it has an async hook
-    _handler_variables: dict[contextvars.ContextVar[Any], tuple[Any, Any]] | None = None  # see _hooks.isolate
+    _handler_variables: dict[contextvars.ContextVar[Any], tuple[Any, Any]] | None = None  # see hooks.isolate
     _is_finished = _is_logged = _is_cancelled = False
     _is_excused = _is_isolated = False  # it ran in a shared process that ended; it must not share the next one
     _stop_time = math.inf  # when it was asked to stop
@@ -184,7 +187,7 @@ class Job:
         """The headers that are text. Of a repeated one, it has the last value."""
         headers = self._message["headers"]
         pairs = headers.items() if isinstance(headers, dict) else ((one["key"], one["value"]) for one in headers)
-        pairs = (pair for pair in pairs if pair[0] != _values.PARENT_HEADER)  # a handler may pass its headers on
+        pairs = (pair for pair in pairs if pair[0] != values.PARENT_HEADER)  # a handler may pass its headers on
         last = ((name, value[-1] if isinstance(value, list) else value) for name, value in pairs)
         return {name: value for name, value in last if isinstance(name, str) and isinstance(value, str)}
 
@@ -213,9 +216,9 @@ class Job:
             raise ValueError(f"The progress has {size} bytes, and the limit is {PROGRESS_BYTES_MAX}")
         self._progress = encode(text)
 
-    def chain(self, queue: Queue, data: Any, **options: Any) -> None:
+    def chain(self, queue: ChainTarget, data: Any, **options: Any) -> None:
         """Like `Queue.send`, but the job is stored atomically with this job's acknowledgement, or not at all."""
-        queue._chain(self, queue.name, data, options)
+        queue._chain(self, None, data, options)
 
     def _add_follow_up(self, kind: str, text: str) -> None:
         if self._is_finished:
@@ -233,7 +236,7 @@ class Job:
         return self
 
     def _span(self, name: str) -> Any:
-        return _trace.processing(name, self.queue, self.id, self.headers) if _trace.api() else _trace.NOTHING
+        return tracing.processing(name, self.queue, self.id, self.headers) if tracing.api() else tracing.NOTHING
 
     def _keep(self, value: object, pack: Callable[[object], object] = lambda value: value) -> None:
         keep = self._message["headers"] and self.headers.get(KEEP_HEADER)

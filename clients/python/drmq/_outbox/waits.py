@@ -6,7 +6,7 @@ import sys
 import threading
 from collections.abc import Iterator
 
-from ._outbox_table import Connector, Database
+from .table import Connector, Database
 
 FIRST_SECONDS, REPEAT_SECONDS = 2, 30
 WAITING = "The migration of the outbox is still running. It waits for older transactions, and inserts continue"

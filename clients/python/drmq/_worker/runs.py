@@ -3,8 +3,8 @@
 
 import time
 
-from ._job import NAME_MAX, PLAIN_TASK, Job, reason_json
-from ._values import PARENT_HEADER, SCHEDULE_HEADER, TASK_HEADER
+from .._base.values import PARENT_HEADER, SCHEDULE_HEADER, TASK_HEADER
+from .._jobs.job import NAME_MAX, PLAIN_TASK, Job, reason_json
 
 
 def origin(job: Job) -> str:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Decides which forwarder polls for which queue. clients/node/src/election.ts follows the same rules.
+"""Decides which forwarder polls for which queue. clients/node/src/outbox/election.ts follows the same rules.
 
 The table drmq_outbox_leases only saves work: the claims on the rows keep two forwarders apart. Its rows are named:
 
@@ -16,7 +16,7 @@ import time
 import uuid
 from collections.abc import Callable, Collection
 
-from ._outbox_table import UNSYNCED, Database
+from .table import UNSYNCED, Database
 
 LEASE_MS = 5000
 RENEW_SECONDS = 2.0

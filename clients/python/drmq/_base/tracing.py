@@ -7,7 +7,7 @@ import importlib
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from ._errors import Snooze
+from .errors import Snooze
 
 NOTHING = contextlib.nullcontext()
 

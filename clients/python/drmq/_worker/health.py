@@ -11,7 +11,7 @@ import socket
 import threading
 import time
 
-from ._log import log
+from .._base.log import log
 
 LOADING, CONNECTING, STOPPING = "Loading the app", "Connecting to the gateway", "Stopping"
 STATUS_SECONDS = 2.0

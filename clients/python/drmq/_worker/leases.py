@@ -16,23 +16,20 @@ import threading
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple, Protocol
 from urllib.parse import quote
 
-from ._errors import GatewayError
-from ._gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
-from ._health import CONNECTING
-from ._job import RELEASE, Job, Outcome, Policy, TaskJob
-from ._keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
-from ._letters import Callbacks, LetterReader
-from ._log import log
-from ._pace import Pace
-from ._runs import runs_field
-from ._signals import BLAME_SECONDS, handle
-from ._values import Duration, Limits, encode, milliseconds
-
-if TYPE_CHECKING:
-    from ._schedules import Schedules
+from .._base.errors import GatewayError
+from .._base.gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
+from .._base.log import log
+from .._base.signals import BLAME_SECONDS, handle
+from .._base.values import Duration, Limits, encode, milliseconds
+from .._jobs.job import RELEASE, Job, Outcome, Policy, TaskJob
+from .health import CONNECTING
+from .keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
+from .letters import Callbacks, LetterReader
+from .pace import Pace
+from .runs import runs_field
 
 REPORT_SIZE_MAX = 400_000  # characters of results and follow-ups in a request for several jobs
 # A worker fetches the jobs for this much time ahead, or for two round trips. It returns those that wait much longer.
@@ -69,6 +66,14 @@ class Source(NamedTuple):
     callbacks: Callbacks | None = None  # for on_dead
 
 
+class ScheduleOwner(Protocol):
+    """What a worker needs of the schedules of its app."""
+
+    def maintain(self, source: Source, stopping: threading.Event, had_outage: threading.Event) -> None: ...
+
+    def check_owners(self, jobs: list[Job], known: set[str]) -> None: ...
+
+
 class Workers:
     """Those of this process. Only the one in the main thread can handle signals, and it does so for all.
 
@@ -95,7 +100,7 @@ class LeaseHolder:
 
     _source: Source
     _board: Board
-    _schedules: Schedules | None = None  # of an app
+    _schedules: ScheduleOwner | None = None  # of an app
 
     def __init__(self, concurrency: int, lease: Duration, prefetch: int, stop_timeout: Duration | None) -> None:
         if concurrency < 1 or prefetch < 0:

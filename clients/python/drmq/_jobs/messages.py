@@ -1,0 +1,129 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A job that is to be sent, and its message for the gateway. Queues and the outbox both use these."""
+
+import uuid
+from collections.abc import Iterator, Mapping
+from dataclasses import KW_ONLY, dataclass
+from datetime import datetime
+from typing import Any
+
+from .._base.log import log
+from .._base.values import (
+    DELAY_MS_MAX,
+    GROUP_HEADER,
+    KEEP_HEADER,
+    KEEP_MS_MAX,
+    Duration,
+    Id,
+    as_text,
+    encode,
+    epoch_ms,
+    milliseconds,
+)
+
+BATCH_JOBS = 1000
+BATCH_BYTES = 1 << 20
+
+
+@dataclass(frozen=True)
+class NewJob:
+    """A job with the options of `Queue.send`, for `Queue.send_many`.
+
+    Attributes:
+        data: The job's value, which is sent as JSON.
+        id: If a job with this id was sent before, that job is returned and no other is stored.
+        until_finished: The id counts only while its job is unfinished.
+        key: The job's key, such as a customer. A queue can order or limit its jobs by key.
+        delay: How long the job waits before it is due.
+        priority: From 0 to 3. Jobs with a higher priority run first.
+        keep_result: How long the handler's return value is stored, up to 30 days. By default it is not stored.
+        headers: Text for the handler and the hooks. Names must not start with "drmq-".
+        start_at: When the job is due, in place of a delay.
+        expires: No attempt starts after this time. A duration counts from when the job is due.
+        replace: This job takes the place of a waiting job with its id, or runs after a running one.
+        max_wait: With `replace`, the job is due at most this long after the first send that it has replaced.
+    """
+
+    __module__ = "drmq._queue"  # its name in pickles
+
+    data: Any
+    _: KW_ONLY
+    id: Id | None = None
+    until_finished: bool = False
+    key: str | None = None
+    delay: Duration | None = None
+    priority: int = 0
+    keep_result: Duration | None = None
+    headers: Mapping[str, str] | None = None
+    start_at: datetime | None = None
+    expires: Duration | datetime | None = None
+    replace: bool = False
+    max_wait: Duration | None = None
+
+
+def message_of(
+    job: NewJob, needs_id: bool = False, group: str | None = None, trace: Mapping[str, str] | None = None
+) -> dict[str, Any]:
+    message: dict[str, Any] = {"value": encode(job.data)}
+    if job.until_finished and (job.id is None or not needs_id):
+        raise ValueError("until_finished needs an id, and cannot be used in chains and batches")
+    if needs_id or job.id is not None:  # the brokers keep ids with this prefix apart, so that they evict no others
+        message["dedup_id"] = f"drmq-auto-{uuid.uuid4().hex}" if job.id is None else as_text(job.id)
+    if job.replace:
+        if job.id is None or job.until_finished:
+            raise ValueError("replace needs an id, and cannot be used with until_finished or in batches")
+        message["replace"] = True
+    if job.max_wait is not None:
+        if not job.replace:
+            raise ValueError("max_wait needs replace=True")
+        message["max_wait_ms"] = milliseconds("max_wait", job.max_wait, 1, DELAY_MS_MAX)
+    if job.key is not None:
+        message["key"] = as_text(job.key)
+    if job.priority:
+        message["priority"] = job.priority
+    if job.delay and (delay_ms := milliseconds("delay", job.delay)):
+        message["delay_ms"] = delay_ms
+    if job.start_at is not None:
+        if job.delay is not None:
+            raise ValueError("Pass either delay or start_at")
+        message["deliver_at_ms"] = epoch_ms("start_at", job.start_at)
+    if isinstance(job.expires, datetime):
+        message["expires_at_ms"] = epoch_ms("expires", job.expires)
+        if message["expires_at_ms"] <= message.get("deliver_at_ms", 0):
+            raise ValueError("expires must be later than start_at")
+    elif job.expires is not None:
+        message["ttl_ms"] = milliseconds("expires", job.expires, 1)
+    headers = dict(trace or {})
+    for name, value in (job.headers or {}).items():
+        if not isinstance(name, str) or not isinstance(value, str):
+            raise TypeError(f"The header {name!r} and its value must be strings")
+        if name.lower().startswith("drmq-"):
+            raise ValueError(f"The header {name!r} is reserved, like all names that start with drmq-")
+        headers[name] = value
+    if job.keep_result is not None:
+        headers[KEEP_HEADER] = str(milliseconds("keep_result", job.keep_result, 1, KEEP_MS_MAX))
+        if group is not None:
+            headers[GROUP_HEADER] = group
+    if headers:
+        message["headers"] = headers
+    return message
+
+
+def batches(messages: list[str]) -> Iterator[list[str]]:
+    first = size = 0
+    for i, length in enumerate(len(message.encode()) for message in messages):
+        if i > first and (i - first == BATCH_JOBS or size + length > BATCH_BYTES):
+            yield messages[first:i]
+            first, size = i, 0
+        size += length
+    if messages:
+        yield messages[first:]
+
+
+class Capturing:
+    gateway: Any = None  # the Capture of a unit test, which takes the place of every gateway
+
+
+def warn_of_replaced_task(queue: str, id: object) -> None:
+    text = "The job with the id %r has replaced another task's job in queue %s. To keep them apart, use ids_per_task"
+    log.warning(text, id, queue)

@@ -1,0 +1,190 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Raises SoftTimeout in a handler, at most once, and never after the handler has returned.
+
+If an async handler abandons a call of sync_to_async because of that, the call gets a SoftTimeout of its own.
+"""
+
+import asyncio
+import contextlib
+import ctypes
+import gc
+import inspect
+import signal
+import sys
+import threading
+import time
+import types
+from collections.abc import Awaitable, Callable, Generator, Iterator
+from typing import Any
+
+from .._base.errors import SoftTimeout
+from .._base.log import log
+
+GRACE_SECONDS = 0.2  # for an exception or a cancellation to take effect by itself
+LINKS = ("cr_frame", "cr_await"), ("ag_frame", "ag_await"), ("gi_frame", "gi_yieldfrom")
+
+
+class SoftCancellation(SoftTimeout, asyncio.CancelledError):
+    """Asynchronous libraries clean up an interrupted operation only if they see a cancellation."""
+
+    __module__ = "drmq._soft_timeout"
+
+
+class SoftInterrupt(SoftTimeout, KeyboardInterrupt):
+    """psycopg cancels a query only if it sees this base class. click and asyncio would take it for Ctrl-C."""
+
+    __module__ = "drmq._soft_timeout"
+
+
+def is_in(frame: types.FrameType | None, module: str, function: str) -> bool:
+    return frame is not None and frame.f_code.co_name == function and frame.f_globals.get("__name__") == module
+
+
+class JobThread:
+    """The thread that has created this object.
+
+    A signal also interrupts a system call, but Python handles signals only in the main thread.
+    """
+
+    def __init__(self) -> None:
+        self.lock, self._id, self._signal = threading.Lock(), threading.get_ident(), 0
+        self._conditions: list[Callable[[], bool]] = []  # that of the signal which is on its way
+        if sys.platform == "linux" and threading.current_thread() is threading.main_thread():
+            self._signal = signal.SIGRTMAX - 1  # handlers may use SIGALRM themselves
+            signal.signal(self._signal, self._on_signal)
+
+    def frames(self) -> Iterator[types.FrameType]:
+        frame = sys._current_frames().get(self._id)
+        while frame:
+            yield frame
+            frame = frame.f_back
+
+    def _query(self) -> types.FrameType | None:
+        return next((frame for frame in self.frames() if is_in(frame, "psycopg.connection", "wait")), None)
+
+    def _on_signal(self, *_: object) -> None:
+        if self._conditions and self._conditions.pop()():
+            raise SoftInterrupt if self._query() else SoftTimeout
+
+    def interrupt_after(self, seconds: float, condition: Callable[[], bool]) -> threading.Timer:
+        timer = threading.Timer(min(seconds, threading.TIMEOUT_MAX), self._interrupt, [condition])
+        timer.daemon = True
+        with self.lock:
+            timer.start()
+        return timer
+
+    def _interrupt(self, condition: Callable[[], bool]) -> None:
+        with self.lock:
+            query = self._query()
+            if not condition():
+                return
+            if self._signal:
+                self._conditions.append(condition)
+                return signal.pthread_kill(self._id, self._signal)
+            error = SoftInterrupt if query else SoftTimeout
+            ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._id), ctypes.py_object(error))
+        time.sleep(GRACE_SECONDS)
+        if query and query is self._query():  # psycopg's C code lets the exception in only when the query has ended
+            connection = query.f_locals["self"]
+            try:
+                getattr(connection, "cancel_safe", connection.cancel)()
+            except Exception as failure:
+                log.warning("Cannot cancel the query of a job that has exceeded its soft time limit: %r", failure)
+
+
+def limited(function: Callable[..., Any], ms: int | None) -> Callable[..., Any]:
+    """Returns a function with the time limit, which also covers the awaitable that it may return.
+
+    The caller is the job's thread.
+    """
+    if ms is None:
+        return function
+    thread = JobThread()
+
+    def run(*args: Any, **kwargs: Any) -> Any:
+        deadline = time.monotonic() + ms / 1000
+        value = call(lambda: function(*args, **kwargs), ms / 1000, thread)
+        return wait(value, deadline, thread) if inspect.isawaitable(value) else value
+
+    async def run_async(*args: Any, **kwargs: Any) -> Any:
+        return await wait(function(*args, **kwargs), time.monotonic() + ms / 1000, thread)
+
+    return run_async if inspect.iscoroutinefunction(function) else run
+
+
+def call(function: Callable[[], Any], seconds: float, thread: JobThread) -> Any:
+    is_running = True
+    timer = thread.interrupt_after(seconds, lambda: is_running)
+    try:
+        return function()
+    except SoftInterrupt as error:
+        raise SoftTimeout().with_traceback(error.__traceback__) from None
+    finally:
+        with thread.lock:
+            is_running = False
+        timer.cancel()  # an exception that is already on its way is raised here at the latest
+
+
+def awaited_call(value: object) -> dict[str, Any]:
+    """Returns the local variables of the call of sync_to_async for which a coroutine is waiting, if there is one."""
+    while value is not None:
+        if link := next((link for link in LINKS if hasattr(value, link[0])), None):
+            if is_in(frame := getattr(value, link[0]), "asgiref.sync", "__call__"):
+                return dict(frame.f_locals)
+            value = getattr(value, link[1])
+        else:  # a wrapper without attributes, as in `async for`
+            value = next((one for one in gc.get_referents(value) if any(hasattr(one, name) for name, _ in LINKS)), None)
+    return {}
+
+
+def interrupt_abandoned_call(thread: JobThread) -> None:
+    """With Django, sync_to_async runs in the job's thread. The queries of the clean-up would wait behind that call."""
+    frames = (frame for frame in thread.frames() if is_in(frame.f_back, "asgiref.current_thread_executor", "run"))
+    if not (frame := next((frame for frame in frames if is_in(frame, "asgiref.sync", "thread_handler")), None)):
+        return
+    mark = frame.f_locals.get("task_context")  # a list that both sides of the call have
+
+    def check() -> None:
+        if not any(awaited_call(task.get_coro()).get("task_context") is mark for task in asyncio.all_tasks()):
+            thread.interrupt_after(0, lambda: frame in thread.frames())  # nothing has shielded it
+
+    asyncio.get_running_loop().call_later(GRACE_SECONDS, check)
+
+
+async def wait(value: Awaitable[Any], deadline: float, thread: JobThread) -> Any:
+    """Cancels the current task at the deadline, and passes that on to the handler as a SoftCancellation."""
+    task: Any = asyncio.current_task()
+    is_due = False
+
+    def interrupt() -> None:
+        nonlocal is_due
+        is_due = task.cancel()
+        interrupt_abandoned_call(thread)
+
+    @types.coroutine
+    def relay() -> Generator[Any, None, Any]:
+        nonlocal is_due
+        steps = value.__await__()
+        error: BaseException | None = None
+        while True:
+            try:
+                future, error = steps.send(None) if error is None else steps.throw(error), None
+            except StopIteration as end:
+                return end.value
+            try:
+                yield future
+            except BaseException as raised:
+                error = raised
+            if is_due and isinstance(error, asyncio.CancelledError):
+                is_due, error = False, SoftCancellation()
+                with contextlib.suppress(KeyError):  # sync_to_async passes the error on only if its future is done
+                    awaited_call(steps)["exec_coro"].cancel()
+                task.uncancel()
+
+    timer = asyncio.get_running_loop().call_later(deadline - time.monotonic(), interrupt)
+    try:
+        return await relay()
+    except SoftCancellation as error:
+        raise SoftTimeout().with_traceback(error.__traceback__) from None
+    finally:
+        timer.cancel()
