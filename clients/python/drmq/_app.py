@@ -208,11 +208,21 @@ class Task[**P, R]:
         return cast(R, self.function(*args, *self._bound[0], **kwargs, **self._bound[1]))
 
     def options(
-        self, *, id: Id | None = None, key: str | None = None, delay: Duration | None = None,
-        priority: int | None = None, keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
-        until_finished: bool | None = None, start_at: datetime | None = None,
-        expires: Duration | datetime | None = None, connection: object = None, replace: bool | None = None,
-        max_wait: Duration | None = None, queue: str | None = None,
+        self,
+        *,
+        id: Id | None = None,
+        key: str | None = None,
+        delay: Duration | None = None,
+        priority: int | None = None,
+        keep_result: Duration | None = None,
+        headers: Mapping[str, str] | None = None,
+        until_finished: bool | None = None,
+        start_at: datetime | None = None,
+        expires: Duration | datetime | None = None,
+        connection: object = None,
+        replace: bool | None = None,
+        max_wait: Duration | None = None,
+        queue: str | None = None,
     ) -> Task[P, R]:
         """Returns a copy that sends with these options of `Queue.send`.
 
@@ -221,9 +231,18 @@ class Task[**P, R]:
         `queue` must be the task's own, or be listed in `App(queues=...)`.
         """
         given = dict(
-            id=self._own_id(id), key=key, delay=delay, priority=priority, keep_result=keep_result,
-            headers=headers, until_finished=until_finished, start_at=start_at, expires=expires, connection=connection,
-            replace=replace, max_wait=max_wait,
+            id=self._own_id(id),
+            key=key,
+            delay=delay,
+            priority=priority,
+            keep_result=keep_result,
+            headers=headers,
+            until_finished=until_finished,
+            start_at=start_at,
+            expires=expires,
+            connection=connection,
+            replace=replace,
+            max_wait=max_wait,
         )
         task = copy.copy(self)
         if queue is not None:
@@ -252,8 +271,12 @@ class Task[**P, R]:
         return await cast(Task[..., R], self)._in_thread(lambda task: task.send_many(items))
 
     async def batch_async[T](
-        self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
-        on_failure: Callback[R] | None = None, id: Id | None = None,
+        self: Callable[[T], object],
+        items: Iterable[T],
+        *,
+        then: Callback[R] | None = None,
+        on_failure: Callback[R] | None = None,
+        id: Id | None = None,
     ) -> Batch[R]:
         """Like `batch`, for a coroutine."""
         task = cast(Task[..., R], self)
@@ -276,8 +299,12 @@ class Task[**P, R]:
         self._follow_commit(self.app.queue(self.queue)._chain, *job)
 
     def batch[T](
-        self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
-        on_failure: Callback[R] | None = None, id: Id | None = None,
+        self: Callable[[T], object],
+        items: Iterable[T],
+        *,
+        then: Callback[R] | None = None,
+        on_failure: Callback[R] | None = None,
+        id: Id | None = None,
     ) -> Batch[R]:
         """Sends one job for each item, all or none. When all have ended, one of the two tasks is sent once."""
         task = cast(Task[..., R], self)
@@ -298,7 +325,10 @@ class Task[**P, R]:
         return OutboxBatch(starter, len(items), task._result.unpack)
 
     def chain_batch[T](
-        self: Callable[[T], object], items: Iterable[T], *, then: Callback[R] | None = None,
+        self: Callable[[T], object],
+        items: Iterable[T],
+        *,
+        then: Callback[R] | None = None,
         on_failure: Callback[R] | None = None,
     ) -> None:
         """In a handler: starts a batch atomically with the acknowledgement of the current job, or not at all."""
@@ -326,8 +356,14 @@ class Task[**P, R]:
         return SentTask(job.queue, job.id, False, self._result, None if is_position(job.id) else self.name)
 
     def schedule(
-        self, name: str, *args: Any, cron: str | None = None, zone: str | None = None, every: Duration | None = None,
-        expires: Duration | None = None, no_overlap: bool | None = None,
+        self,
+        name: str,
+        *args: Any,
+        cron: str | None = None,
+        zone: str | None = None,
+        every: Duration | None = None,
+        expires: Duration | None = None,
+        no_overlap: bool | None = None,
     ) -> None:
         """Runs the task regularly; see `Queue.schedule`."""
         self._reject_connection()
@@ -373,7 +409,10 @@ class Task[**P, R]:
         if (other := next((one for one in others if one.name != self.name), None)) and self.app._is_first("ids"):
             log.warning(
                 "Tasks %s and %s share the ids of queue %s, so a job is dropped if the other task has used its id. Set "
-                "the App's option ids_per_task to True, or to False to confirm this", self.name, other.name, self.queue,
+                "the App's option ids_per_task to True, or to False to confirm this",
+                self.name,
+                other.name,
+                self.queue,
             )
 
     def _data(self, args: Sequence[Any], kwargs: dict[str, Any], before: Sequence[None] = ()) -> dict[str, Any]:
@@ -474,7 +513,10 @@ class Task[**P, R]:
             if "id" in options and (other := tasks[0]._other_task(tasks[0].queue._seconds)):
                 log.warning(
                     "Task %s was not sent, because task %s has used the id %r. To keep them apart, use "
-                    "App(ids_per_task=True)", self.name, other, options["id"],
+                    "App(ids_per_task=True)",
+                    self.name,
+                    other,
+                    options["id"],
                 )
         return tasks
 
@@ -544,10 +586,20 @@ class App:
     _follows_transactions = False
 
     def __init__(
-        self, *, url: str | Sequence[str] | None = None, token: str | None = None, group: str | None = None,
-        timeout: Duration = 30, ca: str | None = None, token_file: str | os.PathLike[str] | None = None,
-        ids_per_task: bool | None = None, outbox: object = None, convert_dicts: bool | None = None,
-        name: str | None = None, queues: Iterable[str] = (), queue: str = "tasks",
+        self,
+        *,
+        url: str | Sequence[str] | None = None,
+        token: str | None = None,
+        group: str | None = None,
+        timeout: Duration = 30,
+        ca: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
+        ids_per_task: bool | None = None,
+        outbox: object = None,
+        convert_dicts: bool | None = None,
+        name: str | None = None,
+        queues: Iterable[str] = (),
+        queue: str = "tasks",
     ) -> None:
         if not isinstance(queue, str) or not sending.is_queue_name(queue):
             raise ValueError(f"{sending.NAME_RULE}, unlike {queue!r}")
@@ -583,21 +635,46 @@ class App:
 
     @overload
     def task(
-        self, /, *, name: str | None = None, queue: str | None = None, timeout: Duration | None = TIMEOUT,
-        attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
-        delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
-        priority: int = 0, expires: Duration | None = None, soft_timeout: Duration | None = None,
+        self,
+        /,
+        *,
+        name: str | None = None,
+        queue: str | None = None,
+        timeout: Duration | None = TIMEOUT,
+        attempts: int = ATTEMPTS,
+        backoff: Backoff = BACKOFF,
+        delays: Mapping[type[BaseException], Duration] | None = None,
+        keep_result: Duration | None = None,
+        priority: int = 0,
+        expires: Duration | None = None,
+        soft_timeout: Duration | None = None,
         on_dead: Callable[[DeadJob], object] | None = None,
-        cron: str | None = None, zone: str | None = None, every: Duration | None = None, no_overlap: bool = False,
+        cron: str | None = None,
+        zone: str | None = None,
+        every: Duration | None = None,
+        no_overlap: bool = False,
     ) -> Decorator: ...
 
     def task(
-        self, function: Callable[..., Any] | None = None, /, *, name: str | None = None, queue: str | None = None,
-        timeout: Duration | None = TIMEOUT, attempts: int = ATTEMPTS, backoff: Backoff = BACKOFF,
-        delays: Mapping[type[BaseException], Duration] | None = None, keep_result: Duration | None = None,
-        priority: int = 0, expires: Duration | None = None, soft_timeout: Duration | None = None,
+        self,
+        function: Callable[..., Any] | None = None,
+        /,
+        *,
+        name: str | None = None,
+        queue: str | None = None,
+        timeout: Duration | None = TIMEOUT,
+        attempts: int = ATTEMPTS,
+        backoff: Backoff = BACKOFF,
+        delays: Mapping[type[BaseException], Duration] | None = None,
+        keep_result: Duration | None = None,
+        priority: int = 0,
+        expires: Duration | None = None,
+        soft_timeout: Duration | None = None,
         on_dead: Callable[[DeadJob], object] | None = None,
-        cron: str | None = None, zone: str | None = None, every: Duration | None = None, no_overlap: bool = False,
+        cron: str | None = None,
+        zone: str | None = None,
+        every: Duration | None = None,
+        no_overlap: bool = False,
     ) -> Any:
         """A decorator that makes a plain or an async function a task.
 
@@ -735,8 +812,13 @@ class App:
         return self.queue(self._default_queue).ping()
 
     def worker(
-        self, *queues: str, concurrency: int = 1, lease: Duration = 30, prefetch: int = 8000,
-        stop_timeout: Duration | None = 25, shared_loop: bool = False,
+        self,
+        *queues: str,
+        concurrency: int = 1,
+        lease: Duration = 30,
+        prefetch: int = 8000,
+        stop_timeout: Duration | None = 25,
+        shared_loop: bool = False,
     ) -> Worker:
         """Returns a worker that runs tasks in threads of this process, mainly for tests. Otherwise use drmq-tasks.
 
@@ -791,11 +873,14 @@ class App:
         assert self._outbox
         return [
             replace(
-                sent, id=f"id:{id if job.id is None else job.id}", _is_id_chosen=job.id is not None,
+                sent,
+                id=f"id:{id if job.id is None else job.id}",
+                _is_id_chosen=job.id is not None,
                 _was_in_outbox=not Capturing.gateway,
                 _has_row=None if Capturing.gateway else functools.partial(sending.has_row, self._outbox, id),
                 _replaces=job.id if job.replace else None,
-            ) for job, id in zip(jobs, ids, strict=True)
+            )
+            for job, id in zip(jobs, ids, strict=True)
         ]
 
     def _new_queue(self, name: str) -> Queue:
@@ -839,7 +924,7 @@ class App:
         try:
             for before in self._before_job:
                 event_loop.finish(before(job), job)
-        except (PermanentFailure, Retry, Snooze):
+        except PermanentFailure, Retry, Snooze:
             raise
         except Exception as error:
             try:

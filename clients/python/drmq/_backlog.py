@@ -44,17 +44,29 @@ class Entry:
     def info(self) -> dict[str, Any]:
         task = encode(self.job.task)[1:-1] if isinstance(self.job.task, str) else None
         return dict.fromkeys(("worker", "sent_at", "due_at", "started_at", "ended_at")) | {
-            "job": self.position, "first_job": self.position, "state": self.state(), "task": task, "error": self.error,
-            "attempts": self.attempt - (self.state() not in ("running", "done", "dead", "gone")), "retries": 0,
-            "snoozes": self.snoozes, "attempts_known": True,
+            "job": self.position,
+            "first_job": self.position,
+            "state": self.state(),
+            "task": task,
+            "error": self.error,
+            "attempts": self.attempt - (self.state() not in ("running", "done", "dead", "gone")),
+            "retries": 0,
+            "snoozes": self.snoozes,
+            "attempts_known": True,
         }
 
     def message(self) -> dict[str, Any]:
         options = self.job.options
         return {
-            "partition": 0, "offset": self.offset, "delivery": self.attempt + self.snoozes, "attempt": self.attempt,
-            "snoozes": self.snoozes, "id": options.get("dedup_id"), "key": options.get("key"),
-            "value": encode(self.job.data), "headers": options.get("headers", {}) | self.headers,
+            "partition": 0,
+            "offset": self.offset,
+            "delivery": self.attempt + self.snoozes,
+            "attempt": self.attempt,
+            "snoozes": self.snoozes,
+            "id": options.get("dedup_id"),
+            "key": options.get("key"),
+            "value": encode(self.job.data),
+            "headers": options.get("headers", {}) | self.headers,
         }
 
 
@@ -69,7 +81,11 @@ class OpenBatch:
     def summary(self) -> dict[str, Any]:
         total, failed = len(self.entries), sum(entry.state() in ("dead", "cancelled") for entry in self.entries)
         return {
-            "batch": self.id, "queue": self.queue, "total": total, "pending": self.pending, "failed": failed,
+            "batch": self.id,
+            "queue": self.queue,
+            "total": total,
+            "pending": self.pending,
+            "failed": failed,
             "state": "running" if self.pending else "failed" if failed else "succeeded",
             "succeeded": total - self.pending - failed,
         }

@@ -141,7 +141,7 @@ class Capture:
         try:
             try:
                 app._run(job)
-            except (Exception, asyncio.CancelledError):
+            except Exception, asyncio.CancelledError:
                 if not job.cancelled:
                     raise
         except Snooze:
@@ -234,7 +234,7 @@ class Capture:
     def call(self, task: Task[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         """:meta private:"""
         batch = [args[0]] if args and isinstance(args[0], Batch) else []
-        value = encode(task._data(args[len(batch):], kwargs, [None] * len(batch)))
+        value = encode(task._data(args[len(batch) :], kwargs, [None] * len(batch)))
         headers = {KEEP_HEADER: "1"} if task._options.get("keep_result") is not None else {}
         message = {"partition": 0, "offset": 0, "delivery": self.attempt, "value": value, "headers": headers}
         job = CapturingJob(task.queue, message | {"attempt": self.attempt, "snoozes": self.snoozes})._begin()

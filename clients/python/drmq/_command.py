@@ -81,7 +81,10 @@ def main() -> int:
     option("app", metavar="MODULE[:NAME]", help="the module that has the app and imports its tasks, or drmq.django")
     option("--processes", metavar="N", type=count, help="the number of children (default: one per CPU)")
     option(
-        "--concurrency", metavar="N", type=count, default=1,
+        "--concurrency",
+        metavar="N",
+        type=count,
+        default=1,
         help="jobs that each child runs at once: async tasks on one event loop, and others in threads (default: 1)",
     )
     option("--queues", metavar="A,B", default="", help="serve only these queues (default: those of all tasks)")
@@ -92,10 +95,18 @@ def main() -> int:
     option("--prefetch", metavar="N", type=int, default=8000, help="the most jobs to fetch ahead (default: 8000)")
     option("--health", metavar="[HOST:]PORT", type=address, help="answer HTTP probes at /live and /ready")
     option("--log-jobs", action="store_true", help="log each finished job with its duration")
-    option("--outbox", metavar=("VERB", "ROW"), nargs="+", help="run no tasks, but create, list or forward the outbox,"
-           " or retry or drop its rows; list exits with 1 if rows have failed or are late")
-    option("--prune-schedules", action="store_true", help="run no tasks, but declare the app's schedules, and remove"
-           " those that its code no longer has")
+    option(
+        "--outbox",
+        metavar=("VERB", "ROW"),
+        nargs="+",
+        help="run no tasks, but create, list or forward the outbox,"
+        " or retry or drop its rows; list exits with 1 if rows have failed or are late",
+    )
+    option(
+        "--prune-schedules",
+        action="store_true",
+        help="run no tasks, but declare the app's schedules, and remove those that its code no longer has",
+    )
     given = parser.parse_args()
     if (file := given.app.partition(":")[0]).endswith(".py") and os.path.isfile(file):
         parser.exit(1, f'drmq-tasks: Cannot load {file}: name the module as in an import statement, without ".py"\n')
@@ -106,8 +117,15 @@ def main() -> int:
     try:
         outbox = given.outbox and _outbox_command.parse(given.outbox)
         supervisor = (Supervisor if given.concurrency == 1 else SharingSupervisor)(
-            given.app, [name.strip() for name in given.queues.split(",") if name.strip()], given.processes or cpus,
-            given.max_jobs, given.max_memory, given.lease, given.prefetch, given.stop_timeout, given.concurrency,
+            given.app,
+            [name.strip() for name in given.queues.split(",") if name.strip()],
+            given.processes or cpus,
+            given.max_jobs,
+            given.max_memory,
+            given.lease,
+            given.prefetch,
+            given.stop_timeout,
+            given.concurrency,
         )
     except ValueError as error:
         parser.error(str(error))

@@ -31,9 +31,7 @@ FIELDS = "__dataclass_fields__"
 RESULT = "the result"
 COLLECTIONS = (list, tuple, set, frozenset, abc.Sequence, abc.Iterable, abc.Collection)
 MAPPINGS = (dict, frozendict, abc.Mapping, abc.MutableMapping)
-FROM_TEXT: dict[type, Any] = {
-    datetime: datetime.fromisoformat, date: date.fromisoformat, UUID: UUID, Decimal: Decimal
-}
+FROM_TEXT: dict[type, Any] = {datetime: datetime.fromisoformat, date: date.fromisoformat, UUID: UUID, Decimal: Decimal}
 KEEP_DICTS = "To keep values as they were sent, use App(convert_dicts=False)"
 
 

@@ -92,8 +92,12 @@ def failed_job(letter: dict[str, Any]) -> FailedJob:
     with contextlib.suppress(ValueError, RecursionError):
         data = json.loads(letter.get("value") or "")
     return FailedJob(
-        "{partition}:{offset}".format_map(letter["origin"]), letter.get("id"), letter.get("task"), data,
-        letter.get("error") or letter.get("stderr") or letter["reason"], letter["attempts"],
+        "{partition}:{offset}".format_map(letter["origin"]),
+        letter.get("id"),
+        letter.get("task"),
+        data,
+        letter.get("error") or letter.get("stderr") or letter["reason"],
+        letter["attempts"],
         letter["dead_at"] and datetime.fromtimestamp(letter["dead_at"] / 1000, UTC),
     )
 

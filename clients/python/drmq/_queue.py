@@ -55,7 +55,7 @@ def count_stored(error: GatewayError, earlier: list[dict[str, Any]], posted: int
         if not earlier:
             error.problem = error.problem | {"count": count, "results": results}
             return
-        text = f"{text[:invalid.start()]}Invalid message {len(earlier) + int(invalid[1])}{invalid[2]}"
+        text = f"{text[: invalid.start()]}Invalid message {len(earlier) + int(invalid[1])}{invalid[2]}"
     text = f"{text.rstrip('.')}. {count} of the {total} jobs were stored"
     if not invalid and (has_ids or error.retriable) and None in own:  # with ids, the gateway lists no stored jobs
         text += f", and up to {own.count(None)} more may be"
@@ -179,8 +179,11 @@ class SentJob:
         reply = self.queue._request("GET", self._path_of(SentJob._position(self, self.queue._seconds)))
         has_error = reply.get("error") is not None and reply["state"] in ("pending", "dead")
         return JobStatus(
-            reply.get("status") or reply["state"], reply.get("attempt"), json.loads(reply.get("progress") or "null"),
-            decode_text(reply["error"]) if has_error else None, reply.get("snoozes") or 0,
+            reply.get("status") or reply["state"],
+            reply.get("attempt"),
+            json.loads(reply.get("progress") or "null"),
+            decode_text(reply["error"]) if has_error else None,
+            reply.get("snoozes") or 0,
         )
 
     def cancel(self) -> bool:
@@ -208,8 +211,13 @@ class SentJob:
         if not runs or (run := runs[0])["outcome"] not in ("done", "dead"):
             return info
         return dataclasses.replace(
-            info, attempts=run["attempt"], attempts_known=True, task=info.task or run["task"], worker=run["worker"],
-            started_at=time_of(run["started_at"]), ended_at=time_of(run["ended_at"]),
+            info,
+            attempts=run["attempt"],
+            attempts_known=True,
+            task=info.task or run["task"],
+            worker=run["worker"],
+            started_at=time_of(run["started_at"]),
+            ended_at=time_of(run["ended_at"]),
         )
 
     def _info(self, seconds: float) -> JobInfo:
@@ -305,9 +313,17 @@ class Queue:
     """
 
     def __init__(
-        self, name: str, *, url: str | Sequence[str] | None = None, token: str | None = None,
-        group: str | None = None, timeout: Duration = 30, ca: str | None = None,
-        token_file: str | os.PathLike[str] | None = None, rate: Rate | None = None, concurrency: int | None = None,
+        self,
+        name: str,
+        *,
+        url: str | Sequence[str] | None = None,
+        token: str | None = None,
+        group: str | None = None,
+        timeout: Duration = 30,
+        ca: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
+        rate: Rate | None = None,
+        concurrency: int | None = None,
     ) -> None:
         self._limits = values.limits_of(rate, concurrency)
         self.name, self.group = name, "workers" if group is None else group
@@ -336,10 +352,20 @@ class Queue:
         return fixture_gateway(test, os.environ.get("DRMQ_BROKERS"))
 
     def send(
-        self, data: Any, *, id: Id | None = None, key: str | None = None, delay: Duration | None = None,
-        priority: int = 0, keep_result: Duration | None = None, headers: Mapping[str, str] | None = None,
-        until_finished: bool = False, start_at: datetime | None = None, expires: Duration | datetime | None = None,
-        replace: bool = False, max_wait: Duration | None = None,
+        self,
+        data: Any,
+        *,
+        id: Id | None = None,
+        key: str | None = None,
+        delay: Duration | None = None,
+        priority: int = 0,
+        keep_result: Duration | None = None,
+        headers: Mapping[str, str] | None = None,
+        until_finished: bool = False,
+        start_at: datetime | None = None,
+        expires: Duration | datetime | None = None,
+        replace: bool = False,
+        max_wait: Duration | None = None,
     ) -> SentJob:
         """Stores a job. If one with the same `id` was sent before, it returns that one instead.
 
@@ -351,8 +377,18 @@ class Queue:
         `NewJob` describes each option.
         """
         job = NewJob(
-            data, id=id, key=key, delay=delay, priority=priority, keep_result=keep_result, headers=headers,
-            until_finished=until_finished, start_at=start_at, expires=expires, replace=replace, max_wait=max_wait,
+            data,
+            id=id,
+            key=key,
+            delay=delay,
+            priority=priority,
+            keep_result=keep_result,
+            headers=headers,
+            until_finished=until_finished,
+            start_at=start_at,
+            expires=expires,
+            replace=replace,
+            max_wait=max_wait,
         )
         return self.send_many([job])[0]
 
@@ -432,9 +468,19 @@ class Queue:
         return SentJob(self, id if is_position(id) or id.startswith("id:") else f"id:{id}")
 
     def schedule(
-        self, name: str, data: Any = None, *, cron: str | None = None, zone: str | None = None,
-        every: Duration | None = None, key: str | None = None, priority: int = 0, expires: Duration | None = None,
-        keep_result: Duration | None = None, headers: Mapping[str, str] | None = None, no_overlap: bool | None = None,
+        self,
+        name: str,
+        data: Any = None,
+        *,
+        cron: str | None = None,
+        zone: str | None = None,
+        every: Duration | None = None,
+        key: str | None = None,
+        priority: int = 0,
+        expires: Duration | None = None,
+        keep_result: Duration | None = None,
+        headers: Mapping[str, str] | None = None,
+        no_overlap: bool | None = None,
     ) -> None:
         """Adds a schedule to this queue, or changes the one with this name. It is safe to repeat the call.
 
@@ -469,9 +515,16 @@ class Queue:
         return True
 
     def worker(
-        self, handler: Handler, *, concurrency: int = 1, lease: Duration = 30, attempts: int | None = None,
-        prefetch: int = 8000, backoff: Backoff | None = None,
-        delays: Mapping[type[BaseException], Duration] | None = None, timeout: Duration | None = None,
+        self,
+        handler: Handler,
+        *,
+        concurrency: int = 1,
+        lease: Duration = 30,
+        attempts: int | None = None,
+        prefetch: int = 8000,
+        backoff: Backoff | None = None,
+        delays: Mapping[type[BaseException], Duration] | None = None,
+        timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
     ) -> Worker:
         """Returns a worker that has not started.
@@ -489,21 +542,39 @@ class Queue:
         """
         self._serve()
         return Worker(
-            lambda: Source(self._gateway, self.group, {self.name: attempts}, {self.name: self._limits}), handler,
-            Policy.parse(None, backoff, timeout, delays)._replace(group_attempts=attempts), concurrency, lease,
-            prefetch, stop_timeout,
+            lambda: Source(self._gateway, self.group, {self.name: attempts}, {self.name: self._limits}),
+            handler,
+            Policy.parse(None, backoff, timeout, delays)._replace(group_attempts=attempts),
+            concurrency,
+            lease,
+            prefetch,
+            stop_timeout,
         )
 
     def work(
-        self, handler: Handler, *, concurrency: int = 1, lease: Duration = 30, attempts: int | None = None,
-        prefetch: int = 8000, backoff: Backoff | None = None,
-        delays: Mapping[type[BaseException], Duration] | None = None, timeout: Duration | None = None,
+        self,
+        handler: Handler,
+        *,
+        concurrency: int = 1,
+        lease: Duration = 30,
+        attempts: int | None = None,
+        prefetch: int = 8000,
+        backoff: Backoff | None = None,
+        delays: Mapping[type[BaseException], Duration] | None = None,
+        timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
     ) -> None:
         """Runs a plain or an async handler for each job, until SIGTERM or SIGINT."""
         self.worker(
-            handler, concurrency=concurrency, lease=lease, attempts=attempts, prefetch=prefetch, backoff=backoff,
-            delays=delays, timeout=timeout, stop_timeout=stop_timeout,
+            handler,
+            concurrency=concurrency,
+            lease=lease,
+            attempts=attempts,
+            prefetch=prefetch,
+            backoff=backoff,
+            delays=delays,
+            timeout=timeout,
+            stop_timeout=stop_timeout,
         ).run()
 
     def _cancel(self, positions: list[str]) -> int:

@@ -48,7 +48,7 @@ class Schedules:
     def add(self, task: str, queue: str, options: dict[str, Any]) -> None:
         name = f"{self.app}.{task}"
         if (valid := re.sub("[^A-Za-z0-9._-]+", "-", name)) != name or len(name) > NAME_MAX:
-            name = f"{valid[:NAME_MAX - 9]}-{hashlib.sha256(task.encode()).hexdigest()[:8]}"
+            name = f"{valid[: NAME_MAX - 9]}-{hashlib.sha256(task.encode()).hexdigest()[:8]}"
         job = {"data": {"task": task, "args": []}, "headers": {APP_HEADER: self.app}}
         self._wanted[name] = queue, options | job | {"priority": int(options["priority"] or 0)}
 
@@ -63,7 +63,10 @@ class Schedules:
                 known.add(owner[:64])
                 log.warning(
                     "Job %s is from a schedule of app %r, but this worker runs %s. Give each app its own queue with "
-                    "App(queue=...)", job, owner[:64], f"app {self.app!r}" if self.app else "an app without a name",
+                    "App(queue=...)",
+                    job,
+                    owner[:64],
+                    f"app {self.app!r}" if self.app else "an app without a name",
                 )
 
     def maintain(self, source: Source, stopping: threading.Event, had_outage: threading.Event) -> None:
@@ -127,10 +130,13 @@ class Schedules:
                 return False
             return True
 
-        is_declared = is_complete = all([
-            attempt("declare", name, self._store, queue_of, name, stored, prunes)
-            for name, (queue, _) in self._wanted.items() if prunes or queue in served
-        ])
+        is_declared = is_complete = all(
+            [
+                attempt("declare", name, self._store, queue_of, name, stored, prunes)
+                for name, (queue, _) in self._wanted.items()
+                if prunes or queue in served
+            ]
+        )
         for name, row in stored.items():
             if name in self._wanted or not self._owns(row):
                 continue

@@ -142,8 +142,11 @@ class DjangoApp(_app.App):
         self._shared_queues = sorted(backend.queues)
         self._follows_transactions = options.get("outbox") == "all"
         self._policy = Policy.parse(
-            options.get("attempts", _app.ATTEMPTS), options.get("backoff", _app.BACKOFF),
-            options.get("timeout", _app.TIMEOUT), options.get("delays"), options.get("soft_timeout"),
+            options.get("attempts", _app.ATTEMPTS),
+            options.get("backoff", _app.BACKOFF),
+            options.get("timeout", _app.TIMEOUT),
+            options.get("delays"),
+            options.get("soft_timeout"),
         )
         for name, limits in options.get("limits", {}).items():
             if not isinstance(limits, dict | frozendict) or limits.keys() - {"rate", "concurrency"}:
@@ -163,8 +166,9 @@ class DjangoApp(_app.App):
         if not self._has_warned and any(not getattr(one, "_from_testcase", 0) for one in connection.atomic_blocks):
             self._has_warned = True
             log.warning(
-                'A job of %s was sent inside a transaction, and runs even if that is rolled back. Set the option '
-                '"outbox": "all", or confirm this with options(connection=False)', task,
+                "A job of %s was sent inside a transaction, and runs even if that is rolled back. Set the option "
+                '"outbox": "all", or confirm this with options(connection=False)',
+                task,
             )
         return None
 
@@ -287,8 +291,10 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     def _sender(self, task: Any, id: str, now: datetime) -> Any:
         options = {
             "priority": (task.priority >= 0) + (task.priority > 0) + (task.priority > 50),
-            "delay": task.run_after and max(0, (task.run_after - now).total_seconds()), "keep_result": self._keep,
-            "headers": {ENQUEUED_HEADER: now.isoformat(), ID_HEADER: id}, "connection": False,
+            "delay": task.run_after and max(0, (task.run_after - now).total_seconds()),
+            "keep_result": self._keep,
+            "headers": {ENQUEUED_HEADER: now.isoformat(), ID_HEADER: id},
+            "connection": False,
         }
         return Sender(self.app, task.func, task.module_path, task.queue_name, self.app._policy, options)
 
@@ -331,7 +337,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                     log.critical(
                         "A transaction has committed, but its task %s (%s) is probably lost, and its later on_commit "
                         "callbacks and tasks do not run: %s. The option outbox prevents this",
-                        task.module_path, result.id, error,
+                        task.module_path,
+                        result.id,
+                        error,
                     )
                 raise
             with_orm(signals.task_enqueued.send, type(self), task_result=result)
@@ -352,8 +360,14 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         id, now = job.headers.get(ID_HEADER, f"{job.queue}/{task.module_path}/{job.id}"), timezone.now()
         enqueued = job.headers.get(ENQUEUED_HEADER)
         result = self._result(
-            task, id, args, kwargs, status=Status.RUNNING, enqueued_at=enqueued and datetime.fromisoformat(enqueued),
-            started_at=now, last_attempted_at=now,
+            task,
+            id,
+            args,
+            kwargs,
+            status=Status.RUNNING,
+            enqueued_at=enqueued and datetime.fromisoformat(enqueued),
+            started_at=now,
+            last_attempted_at=now,
             worker_ids=[""] * (job.attempt - 1) + [f"{socket.gethostname()}:{os.getpid()}"],
         )
         signals.task_started.send(type(self), task_result=result)
@@ -469,7 +483,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         if info:
             result.worker_ids[-1:] = [info.worker or ""] * bool(attempts)
             assign(
-                result, enqueued_at=result.enqueued_at or local(info.sent_at), started_at=local(info.started_at),
+                result,
+                enqueued_at=result.enqueued_at or local(info.sent_at),
+                started_at=local(info.started_at),
                 last_attempted_at=local(info.started_at),
                 finished_at=local(info.ended_at) if result.is_finished else None,
             )

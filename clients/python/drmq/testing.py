@@ -103,8 +103,14 @@ class TemporaryNode:
             _test_server.empty(self.url)
             return
         address = self._spawn(
-            "drmqd", "--config=/dev/null", f"--node={self._directory.name}", f"--data-dir={self._directory}/data",
-            "--port=0", f"--listen={self.brokers}", "--set=log.segment_size=1M", *self._options,
+            "drmqd",
+            "--config=/dev/null",
+            f"--node={self._directory.name}",
+            f"--data-dir={self._directory}/data",
+            "--port=0",
+            f"--listen={self.brokers}",
+            "--set=log.segment_size=1M",
+            *self._options,
         )
         self.url = "http://" + self._spawn("drmq-gateway", "-b", address, "--listen", self.url.removeprefix("http://"))
         Gateway(self.url, None).retry("GET", "/health", seconds=START_SECONDS)
@@ -123,10 +129,16 @@ class TemporaryNode:
 
     def _tell_guard(self) -> None:
         if not self._guards:
-            self._guards.append(subprocess.Popen(
-                ["/bin/sh", "-c", GUARD, self._directory], bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
-                stderr=subprocess.DEVNULL, start_new_session=True,
-            ))
+            self._guards.append(
+                subprocess.Popen(
+                    ["/bin/sh", "-c", GUARD, self._directory],
+                    bufsize=0,
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.DEVNULL,
+                    stderr=subprocess.DEVNULL,
+                    start_new_session=True,
+                )
+            )
         if pipe := self._guards[0].stdin:
             pipe.write(" ".join(str(process.pid) for process in self._processes).encode() + b"\n")
 

@@ -21,8 +21,11 @@ WORKERS = {
     "concurrent": ["-m", "drmq", "async_app", "--processes", "1", "--concurrency", "2"],
     "thread": ["-c", "from async_app import *; app.worker().run()"],
     "threads": ["-c", "from async_app import *; app.worker(concurrency=2, shared_loop=True).run()"],
-    "run_async": ["-c", "from async_app import *; run = asyncio.new_event_loop().run_until_complete\n"
-                  "run(use_connection()); run(app.worker(concurrency=2, shared_loop=True).run_async())"],
+    "run_async": [
+        "-c",
+        "from async_app import *; run = asyncio.new_event_loop().run_until_complete\n"
+        "run(use_connection()); run(app.worker(concurrency=2, shared_loop=True).run_async())",
+    ],
 }
 
 
@@ -102,6 +105,7 @@ def test_every_kind_of_send_awaits_its_hook(drmq_capture: Capture) -> None:
 @pytest.fixture
 def failing(monkeypatch: pytest.MonkeyPatch) -> list[threading.Thread]:
     """The threads whose request has failed. They pause until their timeout."""
+
     def backoff(_: int) -> float:
         if threading.current_thread() is threading.main_thread():
             return 0.01
@@ -168,11 +172,17 @@ VIEWS = """if True:
 
 
 @pytest.mark.usefixtures("drmq_node")
-@pytest.mark.parametrize(("call", "kind"), [
-    ("mail.send_async(n)", "plain"), ("mail.send_async(n)", "async hook"), ("mail.send_async(n)", "django"),
-    ("mail.send_many_async([n])", "plain"), ("app.queue('tasks').send_async({'args': [n]})", "plain"),
-    ("letter.aenqueue(n)", "django"),
-])
+@pytest.mark.parametrize(
+    ("call", "kind"),
+    [
+        ("mail.send_async(n)", "plain"),
+        ("mail.send_async(n)", "async hook"),
+        ("mail.send_async(n)", "django"),
+        ("mail.send_many_async([n])", "plain"),
+        ("app.queue('tasks').send_async({'args': [n]})", "plain"),
+        ("letter.aenqueue(n)", "django"),
+    ],
+)
 def test_a_view_that_does_not_await_its_send_stores_the_job(call: str, kind: str) -> None:
     done = subprocess.run([sys.executable, "-c", VIEWS, call, kind], timeout=WAIT, text=True, stderr=subprocess.PIPE)
     lost = done.stderr.count("was not sent, because the send was cancelled during a before_send hook")

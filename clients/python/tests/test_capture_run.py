@@ -133,16 +133,19 @@ def test_a_django_test_keeps_its_transaction(tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-c", DJANGO, tmp_path / "db"], check=True, timeout=60)
 
 
-@pytest.mark.parametrize("text, call", {
-    "needs App": lambda: app.task(cron="* * * * *"),
-    "either cron": lambda: app.task(no_overlap=True),
-    "have a zone": lambda: app.task(every="1h", zone="UTC"),
-    "without arguments": lambda: drmq.App(name="a").task(every="1h")(lambda user: None),
-    "1 to 64": lambda: drmq.App(name="a.b"),
-    "list of names": lambda: drmq.App(queues="bulk"),
-    "not declared": lambda: note.options(queue="bluk"),
-    "yields once": lambda: app.around_job(lambda job: iter([])),
-}.items())
+@pytest.mark.parametrize(
+    "text, call",
+    {
+        "needs App": lambda: app.task(cron="* * * * *"),
+        "either cron": lambda: app.task(no_overlap=True),
+        "have a zone": lambda: app.task(every="1h", zone="UTC"),
+        "without arguments": lambda: drmq.App(name="a").task(every="1h")(lambda user: None),
+        "1 to 64": lambda: drmq.App(name="a.b"),
+        "list of names": lambda: drmq.App(queues="bulk"),
+        "not declared": lambda: note.options(queue="bluk"),
+        "yields once": lambda: app.around_job(lambda job: iter([])),
+    }.items(),
+)
 def test_wrong_definitions(text: str, call: Any) -> None:
     with pytest.raises((TypeError, ValueError), match=text):
         call()

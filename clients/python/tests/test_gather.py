@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """What becomes of the rest of a gather() after a failure. The workers of these cases load this file as their app."""
+
 import asyncio
 import importlib
 import os
@@ -58,11 +59,20 @@ async def handle(job: drmq.Job) -> Any:
     return await order.function(*job.data["args"])
 
 
-@pytest.mark.parametrize(("worker", "variables", "cancels"), [
-    ("serial", "DJANGO", True), ("serial", "DJANGO HOOK", True), ("thread", "DJANGO", True), ("lambda", "", True),
-    ("lambda", "DJANGO", True), ("serial", "", False), ("concurrent", "", False), ("concurrent", "DJANGO", False),
-    ("coroutine", "", False),
-])
+@pytest.mark.parametrize(
+    ("worker", "variables", "cancels"),
+    [
+        ("serial", "DJANGO", True),
+        ("serial", "DJANGO HOOK", True),
+        ("thread", "DJANGO", True),
+        ("lambda", "", True),
+        ("lambda", "DJANGO", True),
+        ("serial", "", False),
+        ("concurrent", "", False),
+        ("concurrent", "DJANGO", False),
+        ("coroutine", "", False),
+    ],
+)
 def test_the_rest_is_cancelled_before_a_retry_where_version_0_8_did_that(
     start: Any, monkeypatch: pytest.MonkeyPatch, worker: str, variables: str, cancels: bool
 ) -> None:

@@ -49,7 +49,12 @@ def awaitable(_: object) -> Any:
 
 IDLE: list[Any] = [functools.wraps(plain)(lambda value: plain(value)), functools.partial(asynchronous)]
 WORKING: list[Any] = [
-    returning, exhausted, exhausted_async, awaitable, lambda _: (n for n in range(3)), lambda _: os.walk("."),
+    returning,
+    exhausted,
+    exhausted_async,
+    awaitable,
+    lambda _: (n for n in range(3)),
+    lambda _: os.walk("."),
 ]
 
 
@@ -98,10 +103,15 @@ def hiding(function: Any) -> Any:
     return lambda: function()
 
 
-@pytest.mark.parametrize("functions", [
-    (greeter("a"), greeter("b")), (wrapping(greeter("a")), wrapping(greeter("b"))), (lambda: "a", lambda: "b"),
-    (hiding(lambda: "a"), hiding(lambda: "b")),
-])
+@pytest.mark.parametrize(
+    "functions",
+    [
+        (greeter("a"), greeter("b")),
+        (wrapping(greeter("a")), wrapping(greeter("b"))),
+        (lambda: "a", lambda: "b"),
+        (hiding(lambda: "a"), hiding(lambda: "b")),
+    ],
+)
 def test_a_job_never_runs_another_function(
     drmq_capture: Capture, caplog: pytest.LogCaptureFixture, functions: Any
 ) -> None:

@@ -103,8 +103,12 @@ def test_a_called_task_gets_copies_and_its_jobs_are_recorded(drmq_capture: Captu
     label.schedule("nightly", Item(4), every="1d")
     drmq.Queue("plain").send([1])
     assert [(job.how, job.queue, job.args or job.data) for job in drmq_capture.jobs] == [
-        ("chain", "labels", [Item(1)]), ("batch", "labels", [Item(7)]), ("then", "tasks", [Gift(1)]),
-        ("send", "labels", [Item(3)]), ("schedule", "labels", [Item(4)]), ("send", "plain", [1]),
+        ("chain", "labels", [Item(1)]),
+        ("batch", "labels", [Item(7)]),
+        ("then", "tasks", [Gift(1)]),
+        ("send", "labels", [Item(3)]),
+        ("schedule", "labels", [Item(4)]),
+        ("send", "plain", [1]),
     ]
     assert drmq_capture.jobs[3].options.items() >= {"deliver_at_ms": NOON.timestamp() * 1000, "ttl_ms": 1000}.items()
     assert drmq_capture.progress == [{"done": 1, "total": 2}] * 2
@@ -237,11 +241,25 @@ def test_a_long_error_keeps_its_ends_and_its_root_cause() -> None:
     assert describe(group, 1024).splitlines()[1:] == ["Including: KeyError: 1", "Including: OSError: 2"]
 
 
-@pytest.mark.parametrize("path", [
-    "_errors.Error", "_errors.GatewayError", "_errors.JobNotFound", "_errors.ResultTimeout", "_supervisor.WorkerDied",
-    "_soft_timeout.SoftCancellation", "_soft_timeout.SoftInterrupt", "_models.InvalidValue", "_queue.NewJob",
-    "_queue.JobInfo", "_queue.JobStatus", "_monitor.FailedJob", "_monitor.QueueCounts", "_dead.DeadJob",
-])
+@pytest.mark.parametrize(
+    "path",
+    [
+        "_errors.Error",
+        "_errors.GatewayError",
+        "_errors.JobNotFound",
+        "_errors.ResultTimeout",
+        "_supervisor.WorkerDied",
+        "_soft_timeout.SoftCancellation",
+        "_soft_timeout.SoftInterrupt",
+        "_models.InvalidValue",
+        "_queue.NewJob",
+        "_queue.JobInfo",
+        "_queue.JobStatus",
+        "_monitor.FailedJob",
+        "_monitor.QueueCounts",
+        "_dead.DeadJob",
+    ],
+)
 def test_a_class_keeps_the_name_that_dead_letters_and_pickles_have(path: str) -> None:
     cls = pkgutil.resolve_name(f"drmq.{path}")
     assert f"{cls.__module__}.{cls.__qualname__}" == f"drmq.{path}"

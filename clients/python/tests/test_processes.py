@@ -176,13 +176,17 @@ def test_jobs_with_one_attempt_are_not_fetched_ahead(start: Start) -> None:
     assert {job.result(WAIT) for job in jobs[51:]} == {1}
 
 
-@pytest.mark.parametrize("program", [
-    'import drmq, shop; drmq.Queue("once").work(lambda job: shop.act(*job.data["args"]), attempts=1, lease=1)',
-    'import drmq, shop\nasync def act(job): return shop.act(*job.data["args"])\n'
-    'drmq.Queue("once").work(act, attempts=1, lease=1)',
-    'import runpy, sys; sys.argv[1:] = ["shop", "--processes=1", "--lease=1s"]\n'
-    'runpy.run_module("drmq", {}, "__main__")',
-], ids=["threads", "async", "tasks"])
+@pytest.mark.parametrize(
+    "program",
+    [
+        'import drmq, shop; drmq.Queue("once").work(lambda job: shop.act(*job.data["args"]), attempts=1, lease=1)',
+        'import drmq, shop\nasync def act(job): return shop.act(*job.data["args"])\n'
+        'drmq.Queue("once").work(act, attempts=1, lease=1)',
+        'import runpy, sys; sys.argv[1:] = ["shop", "--processes=1", "--lease=1s"]\n'
+        'runpy.run_module("drmq", {}, "__main__")',
+    ],
+    ids=["threads", "async", "tasks"],
+)
 def test_a_single_attempt_is_used_if_and_only_if_its_job_has_started(start: Start, program: str) -> None:
     running, worker = shop.once.send("wait"), start("-c", program)
     until(lambda: lines("ran"))
@@ -213,11 +217,14 @@ def test_children_are_replaced(start: Start) -> None:
     assert worker.poll() is None and unserved.status().state in ("pending", "ready")
 
 
-@pytest.mark.parametrize(("mode", "imports"), [
-    ("normal", "lazy import missing\nlazy from base import app\nlazy import work"),
-    ("normal", "lazy import crash\nfrom base import app\nimport work"),
-    ("all", "from base import app\nimport work"),
-])
+@pytest.mark.parametrize(
+    ("mode", "imports"),
+    [
+        ("normal", "lazy import missing\nlazy from base import app\nlazy import work"),
+        ("normal", "lazy import crash\nfrom base import app\nimport work"),
+        ("all", "from base import app\nimport work"),
+    ],
+)
 def test_a_worker_finds_its_app_and_its_tasks_under_lazy_imports(
     start: Start, monkeypatch: pytest.MonkeyPatch, mode: str, imports: str
 ) -> None:
@@ -244,9 +251,12 @@ def test_errors_at_the_start(start: Start, monkeypatch: pytest.MonkeyPatch) -> N
     Path("deferred.py").write_text("lazy from absent import app")
     cases = [
         ("deferred", 1, "No module named 'absent'"),
-        ("missing", 1, "No module named 'missing'"), ("support", 1, "has 0 objects of type drmq.App"),
-        ("crash", 1, "signal 6"), ("shop --queues=male", 1, "No task uses the queue male"),
-        ("shop --max-memory=5", 2, "not a size"), ("shop --lease=5", 2, "one of the units"),
+        ("missing", 1, "No module named 'missing'"),
+        ("support", 1, "has 0 objects of type drmq.App"),
+        ("crash", 1, "signal 6"),
+        ("shop --queues=male", 1, "No task uses the queue male"),
+        ("shop --max-memory=5", 2, "not a size"),
+        ("shop --lease=5", 2, "one of the units"),
     ]
     workers = [start("-m", "drmq", "--processes=1", *arguments.split()) for arguments, _, _ in cases]
     monkeypatch.delenv("DRMQ_TEST_URL")

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The forms of the option outbox, and the secrets that settings can hold."""
+
 import contextlib
 import random
 import re
@@ -33,19 +34,23 @@ def options_of(value: object) -> Any:
     return psycopg.conninfo.conninfo_to_dict(dsn._text)
 
 
-@pytest.mark.parametrize(("url", "options"), [
-    ("postgresql+asyncpg://", ""), ("postgresql+psycopg2:///shop?host=/run/pg", "dbname=shop host=/run/pg"),
-    ("postgresql+asyncpg://a@h?ssl=require&prepared_statement_cache_size=0", "user=a host=h sslmode=require"),
-    ("postgresql+psycopg:///d?host=a:1&host=b:2", "dbname=d host=a,b port=1,2"),
-    ("postgresql+pg8000://a:12/#?%@[::1]:5/d", "user=a password=12/#?% host=::1 port=5 dbname=d"),
-    ("postgresql://a:b/c@h", "user=a password=b/c host=h"),
-    ("postgres://h:5/d?user=a@b", "host=h port=5 dbname=d user=a@b"),
-    ("postgresql://a:p%40@h:1,i:2/d?ssl=true", "user=a password=p@ host=h,i port=1,2 dbname=d sslmode=require"),
-    ("postgresql://a@h:5?application_name=b@c", "user=a host=h port=5 application_name=b@c"),
-    ("postgresql+psycopg://?options=-c+search_path=app&sslmode=", "options='-c search_path=app'"),
-    ("postgresql://?options=-c search_path=app&password=a+b", "options='-c search_path=app' password=a+b"),
-    (" host = h password='a b'", "host=h password='a b'"),
-])
+@pytest.mark.parametrize(
+    ("url", "options"),
+    [
+        ("postgresql+asyncpg://", ""),
+        ("postgresql+psycopg2:///shop?host=/run/pg", "dbname=shop host=/run/pg"),
+        ("postgresql+asyncpg://a@h?ssl=require&prepared_statement_cache_size=0", "user=a host=h sslmode=require"),
+        ("postgresql+psycopg:///d?host=a:1&host=b:2", "dbname=d host=a,b port=1,2"),
+        ("postgresql+pg8000://a:12/#?%@[::1]:5/d", "user=a password=12/#?% host=::1 port=5 dbname=d"),
+        ("postgresql://a:b/c@h", "user=a password=b/c host=h"),
+        ("postgres://h:5/d?user=a@b", "host=h port=5 dbname=d user=a@b"),
+        ("postgresql://a:p%40@h:1,i:2/d?ssl=true", "user=a password=p@ host=h,i port=1,2 dbname=d sslmode=require"),
+        ("postgresql://a@h:5?application_name=b@c", "user=a host=h port=5 application_name=b@c"),
+        ("postgresql+psycopg://?options=-c+search_path=app&sslmode=", "options='-c search_path=app'"),
+        ("postgresql://?options=-c search_path=app&password=a+b", "options='-c search_path=app' password=a+b"),
+        (" host = h password='a b'", "host=h password='a b'"),
+    ],
+)
 def test_the_forms_of_outbox(url: str, options: str) -> None:
     assert options_of(url) == psycopg.conninfo.conninfo_to_dict(options)
 
@@ -78,7 +83,7 @@ def test_a_mutated_url_that_libpq_can_use_keeps_its_meaning() -> None:
         rest = chance.choice(seeds)
         for _ in range(chance.randint(0, 3)):
             at, piece = chance.randint(0, len(rest)), chance.choice(["", "%40", "%ff", *"a5@:/?#&=+%[],\n\0é"])
-            rest = rest[:at] + piece + rest[at + chance.randint(0, 3):]
+            rest = rest[:at] + piece + rest[at + chance.randint(0, 3) :]
         text, expected, actual = f"postgresql://{rest}", None, None
         with contextlib.suppress(psycopg.Error, ValueError):
             expected = psycopg.conninfo.conninfo_to_dict(text)
@@ -110,10 +115,15 @@ def test_an_outbox_that_can_never_work_fails_at_once(value: Any) -> None:
     assert "SECRET" not in str(raised.value)
 
 
-@pytest.mark.parametrize(("value", "text"), [
-    ("postgresql:///d?colour=red", 'no parameter "colour"'), ("postgresql://h:x/d", "port"), ("sslmode=on", "sslmode"),
-    (f"password=a {SECRET}", "cannot be parsed"),
-])
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        ("postgresql:///d?colour=red", 'no parameter "colour"'),
+        ("postgresql://h:x/d", "port"),
+        ("sslmode=on", "sslmode"),
+        (f"password=a {SECRET}", "cannot be parsed"),
+    ],
+)
 def test_a_worker_with_an_invalid_outbox_does_not_start(
     start: Callable[..., subprocess.Popen[bytes]], value: str, text: str
 ) -> None:
@@ -125,11 +135,17 @@ def test_a_worker_with_an_invalid_outbox_does_not_start(
         drmq.App(outbox=value).worker()
 
 
-@pytest.mark.parametrize("form", [
-    "postgresql+asyncpg://a:{secret}@127.0.0.1:{port}/d", "postgresql://a:{secret}/{secret}@127.0.0.1:{port}/d",
-    "postgresql://127.0.0.1:{port}/d?password={secret}", "host=127.0.0.1 port={port} password={secret}",
-    "postgresql://a:b@127.0.0.1:{port}/{secret}@h/d", "postgresql://?password=a@%2Fnowhere%2F{secret}",
-])
+@pytest.mark.parametrize(
+    "form",
+    [
+        "postgresql+asyncpg://a:{secret}@127.0.0.1:{port}/d",
+        "postgresql://a:{secret}/{secret}@127.0.0.1:{port}/d",
+        "postgresql://127.0.0.1:{port}/d?password={secret}",
+        "host=127.0.0.1 port={port} password={secret}",
+        "postgresql://a:b@127.0.0.1:{port}/{secret}@h/d",
+        "postgresql://?password=a@%2Fnowhere%2F{secret}",
+    ],
+)
 def test_a_failure_to_connect_shows_no_password(form: str, port: int) -> None:
     app = drmq.App(outbox=form.format(secret=SECRET, port=port))
     with pytest.raises((psycopg.OperationalError, drmq.Error)) as raised:
@@ -138,12 +154,19 @@ def test_a_failure_to_connect_shows_no_password(form: str, port: int) -> None:
     assert SECRET not in "".join(traceback.format_exception(raised.value)) + repr([raised.value, vars(app)])
 
 
-@pytest.mark.parametrize(("name", "form"), [
-    ("token", "{secret}"), ("token", "{secret} é"), ("token_file", "drmq_0123456789abcdef_{secret}"),
-    ("token_file", "eyJa.{secret}.b"), ("url", "http://a:[{secret}]@127.0.0.1"),
-    ("url", "http://a:{secret}/@127.0.0.1"),
-    ("url", "http://127.0.0.1:{port}/{secret}@h"), ("url", "http://127.0.0.1:{port}#{secret}"),
-])
+@pytest.mark.parametrize(
+    ("name", "form"),
+    [
+        ("token", "{secret}"),
+        ("token", "{secret} é"),
+        ("token_file", "drmq_0123456789abcdef_{secret}"),
+        ("token_file", "eyJa.{secret}.b"),
+        ("url", "http://a:[{secret}]@127.0.0.1"),
+        ("url", "http://a:{secret}/@127.0.0.1"),
+        ("url", "http://127.0.0.1:{port}/{secret}@h"),
+        ("url", "http://127.0.0.1:{port}#{secret}"),
+    ],
+)
 def test_a_failed_request_shows_no_token(name: str, form: str, port: int) -> None:
     options: Any = {"url": f"http://127.0.0.1:{port}", name: form.format(secret=SECRET, port=port)}
     with pytest.raises((ValueError, drmq.GatewayError)) as raised:

@@ -48,10 +48,16 @@ def plain(user: User, order: int) -> object:
     return user, order
 
 
-@pytest.mark.parametrize(("function", "value"), [
-    (leading(first), Order(2)), (by_name(last), Order(2)), (explicit(first), Order(2)), (leading(optional), [Order(2)]),
-    (leading(plain), 2),
-])
+@pytest.mark.parametrize(
+    ("function", "value"),
+    [
+        (leading(first), Order(2)),
+        (by_name(last), Order(2)),
+        (explicit(first), Order(2)),
+        (leading(optional), [Order(2)]),
+        (leading(plain), 2),
+    ],
+)
 def test_a_decorator_supplies_an_argument(drmq_capture: Capture, function: Any, value: object) -> None:
     task = drmq.App().task(function)
     task.send(value)
@@ -63,10 +69,15 @@ def test_a_decorator_supplies_an_argument(drmq_capture: Capture, function: Any, 
         task.send(value, 2, 3)
 
 
-@pytest.mark.parametrize(("function", "args", "missing"), [
-    (by_name(last), [Order(2)], ["'user'"]), (by_name(last), [], ["'order', 'user'"]),
-    (leading(optional), [User(2)], []), (explicit(first), [Order(2)], []),
-])
+@pytest.mark.parametrize(
+    ("function", "args", "missing"),
+    [
+        (by_name(last), [Order(2)], ["'user'"]),
+        (by_name(last), [], ["'order', 'user'"]),
+        (leading(optional), [User(2)], []),
+        (explicit(first), [Order(2)], []),
+    ],
+)
 def test_an_argument_that_only_a_decorator_could_supply_gets_one_warning(
     drmq_capture: Capture, caplog: pytest.LogCaptureFixture, function: Any, args: list[Any], missing: list[str]
 ) -> None:
@@ -103,7 +114,8 @@ def test_an_enum_that_arrives_as_a_plain_value_gets_one_warning(
 
 def test_unquoted_annotations_may_name_later_or_missing_classes(drmq_capture: Capture) -> None:
     names: dict[str, Any] = {"app": drmq.App(), "dataclass": dataclass, "leading": leading, "__name__": __name__}
-    exec("""if True:
+    exec(
+        """if True:
         @app.task
         def ship(parcels: list[Parcel], note: Missing | None = None) -> missing.Result:
             return parcels
@@ -119,5 +131,7 @@ def test_unquoted_annotations_may_name_later_or_missing_classes(drmq_capture: Ca
             inner: Parcel | None = None
 
         parcels = [Parcel("a", Parcel("b"))]
-    """, names)
+    """,
+        names,
+    )
     assert names["ship"](names["parcels"], "x") == names["wrap"](names["parcels"]) == names["parcels"]

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The workers of these cases load this file as their app."""
+
 import asyncio
 import os
 import threading

@@ -56,8 +56,17 @@ def test_values_keep_their_types_and_jobs_stay_json(app: drmq.App) -> None:
         {"task": "echo", "args": [{"$type": "date", "value": "2026-12-28"}], "kwargs": {"twice": True}}
     ]
     value = [
-        datetime.now(UTC), datetime(2026, 1, 2), uuid4(), Decimal("1.10"), b"\xff", 2**70, Point(Decimal(1)),
-        {"$type": "date", "value": 1}, {1: None}, True, 0.5,
+        datetime.now(UTC),
+        datetime(2026, 1, 2),
+        uuid4(),
+        Decimal("1.10"),
+        b"\xff",
+        2**70,
+        Point(Decimal(1)),
+        {"$type": "date", "value": 1},
+        {1: None},
+        True,
+        0.5,
     ]
     with app.worker():
         assert repr(echo.send(value).result(WAIT)) == repr(value)
@@ -215,6 +224,7 @@ def test_a_worker_fails_over_to_the_next_gateway(drmq_node: TemporaryNode) -> No
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
     with subprocess.Popen(["drmq-gateway", "-b", drmq_node.brokers, "--listen", address]) as first:
+
         def handler(job: drmq.Job) -> int:
             first.kill()
             first.wait()

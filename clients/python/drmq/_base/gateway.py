@@ -85,7 +85,7 @@ class Login:
         try:
             claims = json.loads(base64.urlsafe_b64decode(rejected.split(".")[1] + "=="))
             return bool(abs(time.time() - claims["exp"]) < RENEWAL_SECONDS)
-        except (LookupError, TypeError, ValueError):
+        except LookupError, TypeError, ValueError:
             return False
 
 
@@ -209,7 +209,13 @@ class Gateway:
         self._outage: str | None = None  # why `retry` has given up, until a request succeeds
 
     def once(
-        self, method: str, path: str, body: str = "", *, key: str | None = None, timeout: float = RESPONSE_SECONDS,
+        self,
+        method: str,
+        path: str,
+        body: str = "",
+        *,
+        key: str | None = None,
+        timeout: float = RESPONSE_SECONDS,
         headers: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
         current, token = self._current, self._login.token()
@@ -227,7 +233,14 @@ class Gateway:
             raise
 
     def retry(
-        self, method: str, path: str, body: str = "", *, seconds: float, key: str | None = None, wait: float = 0,
+        self,
+        method: str,
+        path: str,
+        body: str = "",
+        *,
+        seconds: float,
+        key: str | None = None,
+        wait: float = 0,
         headers: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
         """Repeats an idempotent request for `seconds`, and on every gateway. A long poll may take `wait` seconds."""

@@ -21,7 +21,7 @@ def shorten(text: str, limit: int) -> str:
     """Keeps both ends, because a long message often ends with its point."""
     if len(data := text.encode(errors="replace")) <= limit:
         return text
-    return b" ... ".join((data[: limit * 2 // 3], data[5 - limit // 3:])).decode(errors="ignore")
+    return b" ... ".join((data[: limit * 2 // 3], data[5 - limit // 3 :])).decode(errors="ignore")
 
 
 def headline(error: BaseException) -> str:
@@ -62,7 +62,7 @@ def describe(error: BaseException, limit: int) -> str:
     """If space is short, messages get up to two thirds of it, and the application's frames come before others."""
     errors = list(related(error, "", set()))
     if (extra := len(errors) - ERRORS_MAX) > 0:  # the last one is the root cause
-        errors[ERRORS_MAX - 1:] = [(f"({extra} more)\n{errors[-1][0]}", errors[-1][1])]
+        errors[ERRORS_MAX - 1 :] = [(f"({extra} more)\n{errors[-1][0]}", errors[-1][1])]
     heads, frames = [label + headline(one) for label, one in errors], [frames_of(one) for _, one in errors]
     limit -= len(errors) * (len(MORE) + 1)
     room = max(limit * 2 // 3, limit - sum(size(text) for some in frames for _, text in some))
@@ -71,7 +71,8 @@ def describe(error: BaseException, limit: int) -> str:
         room, limit = room - size(heads[i]), limit - size(heads[i])
     ranked = [
         (is_library, sum(1 for other, _ in some[: min(j, 50)] if other == is_library), i, j)
-        for i, some in enumerate(frames) for j, (is_library, _) in enumerate(some)
+        for i, some in enumerate(frames)
+        for j, (is_library, _) in enumerate(some)
     ]
     kept = set()
     for _, _, i, j in sorted(ranked):

@@ -56,7 +56,8 @@ def is_from_stop(error: BaseException) -> bool:
     """Whether the error seems to come from a program that a stop signal has ended."""
     since = time.monotonic() - BLAME_SECONDS
     return Programs.signalled > since or any(
-        isinstance(one, BrokenExecutor) or vars(one).get("returncode") in STOP_STATUSES
+        isinstance(one, BrokenExecutor)
+        or vars(one).get("returncode") in STOP_STATUSES
         # A wait can reap its program just before the signal's handler looks for one.
         or (Programs.received > since and vars(one).get("returncode"))
         for _, one in related(error, "", set())

@@ -61,8 +61,12 @@ class Policy(NamedTuple):
 
     @classmethod
     def parse(
-        cls, attempts: int | None, backoff: Backoff | None, timeout: Duration | None,
-        delays: Mapping[type[BaseException], Duration] | None, soft_timeout: Duration | None = None,
+        cls,
+        attempts: int | None,
+        backoff: Backoff | None,
+        timeout: Duration | None,
+        delays: Mapping[type[BaseException], Duration] | None,
+        soft_timeout: Duration | None = None,
     ) -> Policy:
         if attempts is not None and not 1 <= attempts < 2**32 - 1:
             raise ValueError(f"attempts must be at least 1 and below {2**32 - 1}, not {attempts}")
@@ -306,8 +310,13 @@ class Job:
             sequel = f", and will be retried in {delay_ms / 1000:g} s"
         is_expected = isinstance(error, Retry) and not is_last
         log.log(
-            logging.INFO if is_expected else logging.ERROR, "Job %s failed in attempt %d%s: %s", self, self.attempt,
-            sequel, headline(error), exc_info=error if error.__traceback__ and not is_expected else None,
+            logging.INFO if is_expected else logging.ERROR,
+            "Job %s failed in attempt %d%s: %s",
+            self,
+            self.attempt,
+            sequel,
+            headline(error),
+            exc_info=error if error.__traceback__ and not is_expected else None,
         )
         reason = describe(error, REASON_BYTES_MAX)
         delay = "" if delay_ms is None else f',"delay_ms":{delay_ms}'

@@ -33,7 +33,7 @@ def left_to_decorator(function: Any, args: Sequence[Any], kwargs: Mapping[str, A
             return []
         passed_on = {name: value for name, value in kwargs.items() if name not in outer.parameters}
         given = (inner := signature_of(function)).bind_partial(*args, **passed_on).arguments.keys() | kwargs.keys()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     required = (one.name for one in inner.parameters.values() if one.default is one.empty and one.kind not in VARIADIC)
     return [name for name in required if name not in given]

@@ -17,8 +17,13 @@ URL = re.compile(r"postgres(?:ql)?(\+\w+)?://(.*)", re.DOTALL)
 LOGIN = re.compile(r"([^:/?\[]*):([^@]*)@(.*)", re.DOTALL)
 # Parameters of SQLAlchemy and its drivers that do not concern the forwarder's connection.
 IGNORED = {
-    "async_fallback", "command_timeout", "max_cached_statement_lifetime", "prepare_threshold",
-    "prepared_statement_cache_size", "statement_cache_size", "timeout",
+    "async_fallback",
+    "command_timeout",
+    "max_cached_statement_lifetime",
+    "prepare_threshold",
+    "prepared_statement_cache_size",
+    "statement_cache_size",
+    "timeout",
 }
 SSL_MODES = "disable", "allow", "prefer", "require", "verify-ca", "verify-full"
 
@@ -39,8 +44,11 @@ def translate_query(query: str, is_sqlalchemy: bool) -> str:
     if (servers := [part for part in parts if part]) and len(servers) == len(hosts) and any(one[2] for one in servers):
         pairs = [pair for pair in pairs if pair[0] != "host"]
         pairs += [("host", ",".join(one[1] for one in servers)), ("port", ",".join(one[2] or "" for one in servers))]
-    return "&".join(f"{'sslmode' if name == 'ssl' and value in SSL_MODES else name}={value}"
-                    for name, value in pairs if name not in IGNORED)
+    return "&".join(
+        f"{'sslmode' if name == 'ssl' and value in SSL_MODES else name}={value}"
+        for name, value in pairs
+        if name not in IGNORED
+    )
 
 
 class Dsn:
@@ -67,7 +75,7 @@ class Dsn:
                 raise ValueError(f"{FORM}. {ENCODING}")
         self._is_ambiguous = has_cut_query or (bool(match) and "@" in rest)
         if not login and (user := re.match("[^@/]*@", rest)):  # for libpq, it can contain a question mark
-            login, rest = user[0], rest[user.end():]
+            login, rest = user[0], rest[user.end() :]
         place, _, query = rest.partition("?")
         return f"postgresql://{login}{place}" + (query and f"?{translate_query(query, is_sqlalchemy)}")
 

@@ -82,7 +82,8 @@ class Election:
             database.query(
                 "INSERT INTO drmq_outbox_leases (name) VALUES ('leader') ON CONFLICT DO NOTHING; "
                 f"DELETE FROM drmq_outbox_leases WHERE name ~ '^(forwarder|sender):' AND until_ms < {now}; "
-                + upsert(database, f"forwarder:{self._id}", int(3000 * REGISTER_SECONDS)), UNSYNCED,
+                + upsert(database, f"forwarder:{self._id}", int(3000 * REGISTER_SECONDS)),
+                UNSYNCED,
             )
         rows = database.query(
             f"SELECT {database.bytes_of('name')}, holder = '{self._id}', until_ms <= {now}, status, "
@@ -112,10 +113,15 @@ class Election:
         if ended:
             database.query(f"DELETE FROM drmq_outbox_leases WHERE {available(ended)}", UNSYNCED)
             self._leases.difference_update(ended)
-        taken = database.query(
-            f"UPDATE drmq_outbox_leases SET holder = '{self._id}', until_ms = {now} + {LEASE_MS} "
-            f"WHERE {available(wanted)} RETURNING {database.bytes_of('name')}", UNSYNCED,
-        ) if wanted else []
+        taken = (
+            database.query(
+                f"UPDATE drmq_outbox_leases SET holder = '{self._id}', until_ms = {now} + {LEASE_MS} "
+                f"WHERE {available(wanted)} RETURNING {database.bytes_of('name')}",
+                UNSYNCED,
+            )
+            if wanted
+            else []
+        )
         self._held = {name: self._held.get(name, time_now) for [name] in taken}
         seconds = RENEW_SECONDS if self._held else min(FOLLOW_SECONDS * self.forwarders, FOLLOW_SECONDS_MAX)
         self.next_time = time.monotonic() + seconds * random.uniform(0.8, 1)
@@ -131,7 +137,8 @@ class Election:
         if self.is_used:
             database.query(
                 f"DELETE FROM drmq_outbox_leases WHERE name = 'forwarder:{self._id}'; "
-                f"UPDATE drmq_outbox_leases SET holder = NULL, until_ms = 0 WHERE holder = '{self._id}'", UNSYNCED,
+                f"UPDATE drmq_outbox_leases SET holder = NULL, until_ms = 0 WHERE holder = '{self._id}'",
+                UNSYNCED,
             )
             self._held, self._next_registration = {}, 0
             self.next_time = time.monotonic() + 2 * min(FOLLOW_SECONDS * self.forwarders, FOLLOW_SECONDS_MAX)

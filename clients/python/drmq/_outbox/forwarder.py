@@ -95,7 +95,7 @@ class Row:
             self.message = encode(options | {"value": self.data.decode(), "dedup_id": self.job_id})
             if isinstance(id, dict | list):
                 self.hold("An id must be text or a number")
-        except (AttributeError, RecursionError, TypeError, ValueError):
+        except AttributeError, RecursionError, TypeError, ValueError:
             self.hold("The options must be a JSON object, and the data must be text in UTF-8")
         return not self.error
 
@@ -297,18 +297,26 @@ class Forwarder:
                 return None  # an UPDATE would lock the database
             return f"{rows} ORDER BY seq LIMIT {BATCH_JOBS} {lock}"
         elif not named:  # this reads one entry of the index for each queue, however many rows wait
-            named = self._waiting = [name for [name] in database.query(
-                f"WITH RECURSIVE q (name) AS (SELECT (SELECT queue {due} ORDER BY queue LIMIT 1) UNION ALL "
-                f"SELECT (SELECT queue {due} AND queue > name ORDER BY queue LIMIT 1) FROM q WHERE name IS NOT NULL) "
-                f"SELECT {database.bytes_of('name')} FROM q WHERE name IS NOT NULL", BY_INDEX,
-            )]
+            named = self._waiting = [
+                name
+                for [name] in database.query(
+                    f"WITH RECURSIVE q (name) AS (SELECT (SELECT queue {due} ORDER BY queue LIMIT 1) UNION ALL "
+                    f"SELECT (SELECT queue {due} AND queue > name ORDER BY queue LIMIT 1) FROM q WHERE name IS NOT NULL) "
+                    f"SELECT {database.bytes_of('name')} FROM q WHERE name IS NOT NULL",
+                    BY_INDEX,
+                )
+            ]
             self._tracker.note_poll(self._elapsed_ms() / 1000)
         names = [name for name in named if name not in paused and self._election.serves(name)]
         names = random.sample(names, min(len(names), CLAIM_QUEUES))
-        return " UNION ALL ".join(
-            f"SELECT * FROM ({rows} AND {self._tracker.in_order(name)} "
-            f"LIMIT {1 if name in self._pauses else BATCH_JOBS // len(names)} {lock}) q" for name in names
-        ) or None
+        return (
+            " UNION ALL ".join(
+                f"SELECT * FROM ({rows} AND {self._tracker.in_order(name)} "
+                f"LIMIT {1 if name in self._pauses else BATCH_JOBS // len(names)} {lock}) q"
+                for name in names
+            )
+            or None
+        )
 
     def _claim(self, database: Database, named: list[bytes]) -> list[Row]:
         self._begin, now = time.monotonic(), database.now
@@ -322,7 +330,8 @@ class Forwarder:
         rows = database.query(
             f"UPDATE drmq_outbox SET due_ms = {now} + {CLAIM_MS}, sent_ms = coalesce(sent_ms, {now}) "
             f"WHERE seq {among.format(f'SELECT seq FROM ({sums}) b WHERE ahead < {BATCH_BYTES}')} "
-            f"RETURNING seq, {', '.join(texts)}, created_ms, sent_ms, due_ms", BY_INDEX,
+            f"RETURNING seq, {', '.join(texts)}, created_ms, sent_ms, due_ms",
+            BY_INDEX,
         )
         if not database.is_current and not self._tracker.is_used:  # the claim is also the poll
             self._tracker.note_poll(self._elapsed_ms() / 1000)
@@ -345,7 +354,8 @@ class Forwarder:
             error, sent_ms, due_ms, claim = map(database.literal, state)
             database.query(  # a plain test of due_ms would let PostgreSQL scan all of drmq_outbox_due
                 f"UPDATE drmq_outbox SET error = coalesce({error}, error), sent_ms = {sent_ms}, due_ms = {due_ms} "
-                f"WHERE coalesce(due_ms, 0) = {claim} AND id {database.among(row.id for row in same)}", BY_INDEX,
+                f"WHERE coalesce(due_ms, 0) = {claim} AND id {database.among(row.id for row in same)}",
+                BY_INDEX,
             )
         with contextlib.suppress(GatewayError):  # the user may only send
             self._warn_of_other_tasks([row for row in rows if row.duplicate_of])
@@ -361,7 +371,10 @@ class Forwarder:
                 if owners[job] not in (None, task):
                     log.warning(
                         "Task %s was not sent, because task %s has used the id %r. To keep them apart, use the option "
-                        "ids_per_task", one_line(task), one_line(owners[job]), row.job_id,
+                        "ids_per_task",
+                        one_line(task),
+                        one_line(owners[job]),
+                        row.job_id,
                     )
 
     def _register(self, database: Database) -> None:
@@ -421,7 +434,8 @@ class Forwarder:
         for seq, due_ms in database.query(
             f"SELECT seq, due_ms FROM drmq_outbox WHERE version = {VERSION} AND due_ms IS NOT NULL AND seq < "
             f"{replacing[-1].seq} AND seq NOT {database.among(row.seq for row in rows)} AND "
-            f"{self._tracker.in_order(name)} LIMIT 1", BY_INDEX,
+            f"{self._tracker.in_order(name)} LIMIT 1",
+            BY_INDEX,
         ):
             for row in (row for row in replacing if row.seq > seq):
                 row.due_ms = max(1, min(due_ms, row.claimed_ms + DEFER_MS))

@@ -53,15 +53,19 @@ END $$"""
 # The statements of each migration, which run outside transactions. Forwarders look only for the last table.
 MIGRATIONS = {
     "postgresql": (
-        [TABLE.format(
-            seq="bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", id="gen_random_uuid()", json="json", now=NOW
-        )],
+        [
+            TABLE.format(
+                seq="bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", id="gen_random_uuid()", json="json", now=NOW
+            )
+        ],
         [CLEAN_UP, QUICK_INDEX, INDEX.format("CONCURRENTLY "), LEASES],
     ),
     "sqlite": (
-        [TABLE.format(
-            seq="integer PRIMARY KEY AUTOINCREMENT", id="lower(hex(randomblob(16)))", json="text", now=SQLITE_NOW
-        )],
+        [
+            TABLE.format(
+                seq="integer PRIMARY KEY AUTOINCREMENT", id="lower(hex(randomblob(16)))", json="text", now=SQLITE_NOW
+            )
+        ],
         [INDEX.format(""), LEASES],
     ),
 }

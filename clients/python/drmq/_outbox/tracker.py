@@ -18,7 +18,7 @@ import time
 
 from .table import BY_INDEX, VERSION, Database
 
-FIRST, END = -2**63 + 1, 2**63 - 1
+FIRST, END = -(2**63) + 1, 2**63 - 1
 EVERYTHING = f"{{[{FIRST},{END})}}"
 CHECK_SECONDS = 2.0
 DEAD_ROWS_MIN, SLOW_POLL_SECONDS = 2000, 0.001  # both together start the tracker
@@ -76,10 +76,13 @@ class Tracker:
 
     def _settle(self) -> None:
         """Rule 4."""
-        writers = {name for [name] in self._database.query(
-            f"SELECT virtualtransaction::bytea FROM pg_locks WHERE relation = {TABLE} AND mode = 'RowExclusiveLock' "
-            "AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
-        )}
+        writers = {
+            name
+            for [name] in self._database.query(
+                f"SELECT virtualtransaction::bytea FROM pg_locks WHERE relation = {TABLE} AND mode = 'RowExclusiveLock' "
+                "AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+            )
+        }
         if not writers & self._writers:
             self._settled = self._mark if writers else self._top
             self._mark, self._writers = self._top, writers
@@ -107,7 +110,8 @@ class Tracker:
             f"SELECT {self._database.bytes_of('queue')}, min(seq), max(seq), CASE WHEN queue IS NULL THEN "
             f"({left})::text::bytea END, date_part('epoch', clock_timestamp() - statement_timestamp()) "
             f"FROM unnest({unseen}) gap, LATERAL (SELECT seq, queue FROM drmq_outbox "
-            "WHERE seq >= lower(gap) AND seq < upper(gap) OFFSET 0) r GROUP BY ROLLUP (queue)", BY_INDEX,
+            "WHERE seq >= lower(gap) AND seq < upper(gap) OFFSET 0) r GROUP BY ROLLUP (queue)",
+            BY_INDEX,
         ):
             if queue is None:
                 self._unseen = text.decode()
@@ -121,11 +125,15 @@ class Tracker:
         if self._spans:
             database = self._database
             spans = (f"({database.literal(name)}, {low}, {high})" for name, (low, high) in self._spans.items())
-            self._spans = {name: (low, high) for name, low, high in database.query(
-                f"SELECT {database.bytes_of('name')}, seq, high FROM (VALUES {','.join(spans)}) s (name, low, high), "
-                f"LATERAL (SELECT seq FROM drmq_outbox WHERE {WAITS} AND seq BETWEEN low AND high AND "
-                f"{self._ordered('name')} LIMIT 1) r", BY_INDEX,
-            )}
+            self._spans = {
+                name: (low, high)
+                for name, low, high in database.query(
+                    f"SELECT {database.bytes_of('name')}, seq, high FROM (VALUES {','.join(spans)}) s (name, low, high), "
+                    f"LATERAL (SELECT seq FROM drmq_outbox WHERE {WAITS} AND seq BETWEEN low AND high AND "
+                    f"{self._ordered('name')} LIMIT 1) r",
+                    BY_INDEX,
+                )
+            }
         return list(self._spans)
 
     def _ordered(self, queue: str) -> str:

@@ -65,7 +65,7 @@ class Health:
         while self._connections.acquire():
             try:
                 threading.Thread(target=self._respond, args=[listener.accept()[0]], daemon=True).start()
-            except (OSError, RuntimeError):  # no descriptor or no thread is left
+            except OSError, RuntimeError:  # no descriptor or no thread is left
                 self._connections.release()
                 time.sleep(0.1)
 

@@ -74,7 +74,9 @@ class Keeper:
             if getattr(sys, "frozen", False) or not Path(sys.executable or "").name.lower().startswith("py"):
                 raise OSError(f"{sys.executable!r} is not a Python interpreter")
             self._process = spawn(
-                [sys.executable, "-S", "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                [sys.executable, "-S", "-c", program],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
                 pass_fds=[board.fd],
             )
         except OSError as error:

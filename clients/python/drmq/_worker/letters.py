@@ -64,8 +64,12 @@ def callback_for(template: Message, queue: str, letter: Message) -> Message:
     position = "{partition}:{offset}".format_map(letter["origin"])
     job = TaskJob(queue, letter | {"delivery": 0, "attempt": 0})
     dead = {
-        "job": letter["value"], "queue": queue, "id": position, "own_id": letter.get("id"),
-        "error": letter.get("error") or letter.get("stderr") or "", "attempts": letter["attempts"],
+        "job": letter["value"],
+        "queue": queue,
+        "id": position,
+        "own_id": letter.get("id"),
+        "error": letter.get("error") or letter.get("stderr") or "",
+        "attempts": letter["attempts"],
         "first": int(SUMMARY_HEADER in job.headers),  # the callback of a batch has no stored first argument
     }
     data, own = json.loads(template["value"]), template.get("headers", {}) | {PARENT_HEADER: f"{queue}/{position}"}
@@ -81,7 +85,12 @@ def callback_for(template: Message, queue: str, letter: Message) -> Message:
 
 class LetterReader:
     def __init__(
-        self, gateway: Gateway, group: str, queue: str, callbacks: Callbacks, stopping: threading.Event,
+        self,
+        gateway: Gateway,
+        group: str,
+        queue: str,
+        callbacks: Callbacks,
+        stopping: threading.Event,
         warn: Callable[[str, GatewayError], None],
     ) -> None:
         self._gateway, self._queue, self._callbacks = gateway, queue, callbacks

@@ -35,6 +35,6 @@ def runs_field(jobs: list[Job], are_tasks: bool) -> str:
             else:
                 prefix, task = "", reason_json(job.task[:NAME_MAX]) if job.task else "null"
         times = f"{int((epoch + began) * 1e3)},{int((job._ended - began) * 1e6)}" if began else "null,null"
-        times = f'{message.get("due_at") or "null"},{times}'
+        times = f"{message.get('due_at') or 'null'},{times}"
         runs.append(run_with_headers(job, task, times) if message["headers"] else f"{task},{times}")
     return f',"runs":[[{"],[".join(runs)}]]'

@@ -126,7 +126,7 @@ class SharingSupervisor(Supervisor):
             self._has_room.notify_all()
 
     def _work(self, child: Child) -> None:
-        shared = SharedChild(child, self._board.slots[child.index:][:self._slots_per_child])
+        shared = SharedChild(child, self._board.slots[child.index :][: self._slots_per_child])
         self._spawn(self._send_jobs, shared)
         with self._lock:
             self._children.append(shared)

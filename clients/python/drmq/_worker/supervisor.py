@@ -59,7 +59,8 @@ class Child:
         program += f"from drmq._child import main; main({theirs.fileno()}, {board.fd}, {index}, {times_fd})"
         with ours, theirs, open(times_fd, "rb"):
             self.process = spawn(
-                [sys.executable, "-c", program], stdin=subprocess.DEVNULL,
+                [sys.executable, "-c", program],
+                stdin=subprocess.DEVNULL,
                 pass_fds=[theirs.fileno(), board.fd, times_fd],
             )
             self.connection = Connection(ours.detach())
@@ -76,7 +77,7 @@ class Child:
         try:
             if self._is_open and self._poll.poll(seconds * 1000):
                 return self.connection.recv()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self._is_open = False
         return None
 
@@ -100,8 +101,16 @@ class Child:
 
 class Supervisor(LeaseHolder):
     def __init__(
-        self, target: str, queues: list[str], processes: int, max_jobs: int, max_memory: int, lease: Duration,
-        prefetch: int, stop_timeout: Duration, concurrency: int,
+        self,
+        target: str,
+        queues: list[str],
+        processes: int,
+        max_jobs: int,
+        max_memory: int,
+        lease: Duration,
+        prefetch: int,
+        stop_timeout: Duration,
+        concurrency: int,
     ) -> None:
         super().__init__(processes * concurrency, lease, prefetch, stop_timeout)
         self._settings, self._max_jobs = (target, queues, max_memory, concurrency), max_jobs or sys.maxsize

@@ -35,8 +35,14 @@ class Worker(LeaseHolder):
     """Get one from `Queue.worker`. It runs once: by `run`, by `run_async`, or in the background of a `with` block."""
 
     def __init__(
-        self, source: Callable[[], Source], handler: Handler, policy: Policy, concurrency: int, lease: Duration,
-        prefetch: int, stop_timeout: Duration | None,
+        self,
+        source: Callable[[], Source],
+        handler: Handler,
+        policy: Policy,
+        concurrency: int,
+        lease: Duration,
+        prefetch: int,
+        stop_timeout: Duration | None,
     ) -> None:
         """:meta private:"""
         if not callable(handler):
