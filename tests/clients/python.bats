@@ -103,5 +103,6 @@ END
 @test "ruff and mypy find nothing" {
         cd "$root/clients/python"
         "$built/venv/bin/ruff" check --no-cache
+        "$built/venv/bin/ruff" format --no-cache --diff
         PYTHONPATH='' "$python" -m mypy --cache-dir "$BATS_FILE_TMPDIR/mypy" drmq tests
 }

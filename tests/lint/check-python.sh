@@ -6,7 +6,9 @@ need $flake8
 
 mapfile -t scripts < <(files '*.py')
 
-{ [ ${#scripts[@]} -eq 0 ] || $flake8 --max-line-length 120 "${scripts[@]}" || true; } | rule "flake8 finds nothing"
+# ruff formats the library, and puts a blank before the colon of some slices.
+options=(--max-line-length 120 --per-file-ignores 'clients/python/*:E203')
+{ [ ${#scripts[@]} -eq 0 ] || $flake8 "${options[@]}" "${scripts[@]}" || true; } | rule "flake8 finds nothing"
 
 # The pattern is written so that this file does not match it.
 debian_python='/usr/bin/[p]ython3'

@@ -297,15 +297,13 @@ class Forwarder:
                 return None  # an UPDATE would lock the database
             return f"{rows} ORDER BY seq LIMIT {BATCH_JOBS} {lock}"
         elif not named:  # this reads one entry of the index for each queue, however many rows wait
-            named = self._waiting = [
-                name
-                for [name] in database.query(
-                    f"WITH RECURSIVE q (name) AS (SELECT (SELECT queue {due} ORDER BY queue LIMIT 1) UNION ALL "
-                    f"SELECT (SELECT queue {due} AND queue > name ORDER BY queue LIMIT 1) FROM q WHERE name IS NOT NULL) "
-                    f"SELECT {database.bytes_of('name')} FROM q WHERE name IS NOT NULL",
-                    BY_INDEX,
-                )
-            ]
+            queues = database.query(
+                f"WITH RECURSIVE q (name) AS (SELECT (SELECT queue {due} ORDER BY queue LIMIT 1) UNION ALL "
+                f"SELECT (SELECT queue {due} AND queue > name ORDER BY queue LIMIT 1) FROM q WHERE name IS NOT NULL) "
+                f"SELECT {database.bytes_of('name')} FROM q WHERE name IS NOT NULL",
+                BY_INDEX,
+            )
+            named = self._waiting = [name for [name] in queues]
             self._tracker.note_poll(self._elapsed_ms() / 1000)
         names = [name for name in named if name not in paused and self._election.serves(name)]
         names = random.sample(names, min(len(names), CLAIM_QUEUES))

@@ -76,13 +76,11 @@ class Tracker:
 
     def _settle(self) -> None:
         """Rule 4."""
-        writers = {
-            name
-            for [name] in self._database.query(
-                f"SELECT virtualtransaction::bytea FROM pg_locks WHERE relation = {TABLE} AND mode = 'RowExclusiveLock' "
-                "AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
-            )
-        }
+        rows = self._database.query(
+            f"SELECT virtualtransaction::bytea FROM pg_locks WHERE relation = {TABLE} AND mode = 'RowExclusiveLock' "
+            "AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+        )
+        writers = {name for [name] in rows}
         if not writers & self._writers:
             self._settled = self._mark if writers else self._top
             self._mark, self._writers = self._top, writers
@@ -125,15 +123,13 @@ class Tracker:
         if self._spans:
             database = self._database
             spans = (f"({database.literal(name)}, {low}, {high})" for name, (low, high) in self._spans.items())
-            self._spans = {
-                name: (low, high)
-                for name, low, high in database.query(
-                    f"SELECT {database.bytes_of('name')}, seq, high FROM (VALUES {','.join(spans)}) s (name, low, high), "
-                    f"LATERAL (SELECT seq FROM drmq_outbox WHERE {WAITS} AND seq BETWEEN low AND high AND "
-                    f"{self._ordered('name')} LIMIT 1) r",
-                    BY_INDEX,
-                )
-            }
+            rows = database.query(
+                f"SELECT {database.bytes_of('name')}, seq, high FROM (VALUES {','.join(spans)}) s (name, low, high), "
+                f"LATERAL (SELECT seq FROM drmq_outbox WHERE {WAITS} AND seq BETWEEN low AND high AND "
+                f"{self._ordered('name')} LIMIT 1) r",
+                BY_INDEX,
+            )
+            self._spans = {name: (low, high) for name, low, high in rows}
         return list(self._spans)
 
     def _ordered(self, queue: str) -> str:
