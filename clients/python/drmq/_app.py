@@ -50,7 +50,7 @@ from ._outbox.forwarder import Forwarder
 from ._outbox.table import Connector
 from ._queue import JobInfo, JobStatus, Queue, SentJob, is_position
 from ._schedules import Schedules
-from ._worker.leases import Source
+from ._worker.source import Source
 from ._worker.worker import Worker
 
 # The 34 delays between these attempts add up to 24 hours.

@@ -44,7 +44,9 @@ class Parent:
     def __init__(self, fd: int, slots: list[memoryview], times_fd: int) -> None:
         self.times = memoryview(mmap.mmap(times_fd, 0)).cast("d")
         os.set_inheritable(fd, False)
-        self.connection, self.slots, self.pid = Connection(fd), slots, os.getpid()
+        self.connection = Connection(fd)
+        self.slots = slots
+        self.pid = os.getpid()
         self._lock = threading.Lock()
 
     def send(self, *message: object) -> None:
@@ -126,7 +128,8 @@ def apps_in(module: ModuleType) -> set[App]:
     """The module's lazy imports are carried out only if it has no app without them."""
     if apps := apps_among(vars(module).values()):
         return apps
-    values, errors = [], []
+    values = []
+    errors = []
     for name in list(vars(module)):
         try:
             values.append(getattr(module, name))
@@ -156,7 +159,8 @@ def resident_bytes() -> int:
 
 
 def perform(app: App, job: ChildJob, slot: memoryview) -> Outcome:
-    job._slot, error = slot, None
+    job._slot = slot
+    error = None
     try:
         app._run(job)
     except BaseException as raised:
@@ -168,7 +172,9 @@ def perform(app: App, job: ChildJob, slot: memoryview) -> Outcome:
 
 def run_jobs(app: App, parent: Parent, deadline: float, jobs: list[Any], max_memory: int) -> bool:
     """Returns whether the process has become too large."""
-    slot, times, previous = parent.slots[0], parent.times, 0
+    slot = parent.slots[0]
+    times = parent.times
+    previous = 0
     times[0] = time.monotonic()
     for n, (serial, queue, message) in enumerate(jobs, 1):
         # The parent takes back the later jobs once the deadline has passed. Writing first and reading the clock
@@ -182,7 +188,8 @@ def run_jobs(app: App, parent: Parent, deadline: float, jobs: list[Any], max_mem
         times[n] = time.monotonic()
         if outcome is not ACK:
             parent.send("outcome", serial, outcome, job._result, job._follow_up)
-        slot[RUNNING], previous = -serial, serial
+        slot[RUNNING] = -serial
+        previous = serial
         if max_memory and resident_bytes() > max_memory:
             return True
     return False
@@ -193,7 +200,8 @@ def run_concurrently(app: App, parent: Parent, concurrency: int, max_memory: int
 
     def run(index: int, serial: int, queue: str, message: dict[str, Any]) -> None:
         try:
-            parent.slots[index][RUNNING], begin = serial, time.monotonic()
+            parent.slots[index][RUNNING] = serial
+            begin = time.monotonic()
             current.set(job := ChildJob(queue, message, serial))
             discard_unread_output()
             outcome = perform(app, job, parent.slots[index])
@@ -221,7 +229,8 @@ def run_concurrently(app: App, parent: Parent, concurrency: int, max_memory: int
             await asyncio.sleep(CHECK_SECONDS)
 
     loop = event_loop.own_loop().loop
-    pool, reader = ThreadPoolExecutor(concurrency, "drmq-job"), threading.Thread(target=read, daemon=True)
+    pool = ThreadPoolExecutor(concurrency, "drmq-job")
+    reader = threading.Thread(target=read, daemon=True)
     event_loop.share_while(beat())
 
 

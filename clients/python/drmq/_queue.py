@@ -38,7 +38,7 @@ from ._base.values import (
 )
 from ._jobs.job import Backoff, Job, Policy
 from ._jobs.messages import BATCH_JOBS, Capturing, NewJob, batches, message_of, warn_of_replaced_task
-from ._worker.leases import Source
+from ._worker.source import Source
 from ._worker.worker import Handler, Worker
 
 TEST_URL = "DRMQ_TEST_URL"  # set by the pytest fixture

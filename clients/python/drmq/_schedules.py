@@ -14,7 +14,7 @@ from ._base.log import log
 from ._base.values import SCHEDULE_HEADER, Duration, encode, milliseconds
 from ._jobs.job import Job
 from ._queue import Queue
-from ._worker.leases import Source
+from ._worker.source import Source
 
 APP_HEADER = "x-drmq-app"
 NAME_MAX = 249

@@ -32,7 +32,7 @@ from ._jobs.messages import Capturing, NewJob
 from ._jobs.soft_timeout import limited
 from ._outbox import sending
 from ._queue import JobInfo, Queue, SentJob
-from ._worker.leases import Source
+from ._worker.source import Source
 
 __all__ = ["Backend", "app"]
 

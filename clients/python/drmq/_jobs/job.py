@@ -166,10 +166,12 @@ class Job:
         self.delivery: int = message["delivery"]
         self.attempt: int = message["attempt"]
         self.snoozes: int = message.get("snoozes") or 0
-        self._message, self._serial = message, serial or next(serials)
+        self._message = message
+        self._serial = serial or next(serials)
 
     def __str__(self) -> str:
-        task, id = self.task and encode(str(self.task)[:NAME_MAX])[1:-1], self.own_id and f"id {encode(self.own_id)}"
+        task = self.task and encode(str(self.task)[:NAME_MAX])[1:-1]
+        id = self.own_id and f"id {encode(self.own_id)}"
         names = ", ".join(filter(None, (task, id)))
         return f"{self.id} of queue {self.queue}" + (names and f" ({names})")
 
@@ -262,7 +264,8 @@ class Job:
 
     async def _await(self, value: Awaitable[object]) -> object:
         """The coroutine gets CancelledError if the job is cancelled."""
-        loop, task = asyncio.get_running_loop(), asyncio.current_task()
+        loop = asyncio.get_running_loop()
+        task = asyncio.current_task()
         timer: asyncio.TimerHandle
 
         def check() -> None:

@@ -65,7 +65,8 @@ def has_programs(leader: int) -> bool:
 
 def kill_family(leader: int) -> None:
     """`leader` has started a session, and may be the caller."""
-    sessions, killed = {leader}, {os.getpid()}
+    sessions = {leader}
+    killed = {os.getpid()}
     for _ in range(KILL_ROUNDS):
         if not (found := members(sessions) - killed):
             break

@@ -26,7 +26,10 @@ class Health:
         self._path, usec, _ = (os.environ.pop(name, "") for name in ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"))
         self._interval = min(STATUS_SECONDS, int(usec) / 3e6 if usec.isdecimal() and int(usec) else math.inf)
         self._problem: str | None = LOADING
-        self._status, self._beat, self._next, self._has_warned = LOADING, time.monotonic(), 0.0, False
+        self._status = LOADING
+        self._beat = time.monotonic()
+        self._next = 0.0
+        self._has_warned = False
         self.is_watched = bool(probe or self._path)
         self._port = 0
         if probe:
@@ -43,8 +46,10 @@ class Health:
 
     def beat(self, problem: str | None, counts: str) -> None:
         """`problem` says why the worker is not ready. It names no address or queue, because probes need no login."""
-        is_news, self._beat = problem != self._problem, time.monotonic()
-        self._problem, self._status = problem, f"{problem or 'Ready'}; {counts}"
+        is_news = problem != self._problem
+        self._beat = time.monotonic()
+        self._problem = problem
+        self._status = f"{problem or 'Ready'}; {counts}"
         if self._path and (is_news or self._beat >= self._next):
             self._next = self._beat + self._interval
             # The unit has started once the app is loaded, so that an absent broker does not hold up a boot.
@@ -71,7 +76,8 @@ class Health:
 
     def _respond(self, connection: socket.socket) -> None:
         with connection, contextlib.suppress(OSError, ValueError):
-            request, deadline = b"", time.monotonic() + REQUEST_SECONDS
+            request = b""
+            deadline = time.monotonic() + REQUEST_SECONDS
             while b"\r\n\r\n" not in request and len(request) < 16384:
                 connection.settimeout(deadline - time.monotonic())
                 if not (part := connection.recv(4096)):

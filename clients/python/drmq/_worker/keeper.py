@@ -54,7 +54,8 @@ class Board:
     """Numbers in shared memory, which outlive a crash and cost no system call. Each runner of jobs has a slot."""
 
     def __init__(self, fd: int) -> None:
-        self.fd, self.cells = fd, memoryview(mmap.mmap(fd, 0)).cast("q")
+        self.fd = fd
+        self.cells = memoryview(mmap.mmap(fd, 0)).cast("q")
         self.slots = [self.cells[i:][:SLOT_CELLS] for i in range(2, len(self.cells), SLOT_CELLS)]
 
     @classmethod
@@ -132,7 +133,9 @@ def main() -> None:
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):  # a service manager signals all processes
         signal.signal(number, signal.SIG_IGN)
     url, token, ca, fd, lease_ms, stall_seconds, worker = pickle.load(sys.stdin.buffer)
-    gateway, board, tick = Gateway(url, token, ca), Board(fd), tick_seconds(lease_ms)
+    gateway = Gateway(url, token, ca)
+    board = Board(fd)
+    tick = tick_seconds(lease_ms)
     held: dict[int, Lease] = {}
     ended = threading.Event()
 

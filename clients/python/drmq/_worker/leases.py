@@ -6,6 +6,7 @@ A job is in `_held` from its receipt until its outcome is reported, and its leas
 """
 
 import contextlib
+import enum
 import functools
 import itertools
 import math
@@ -16,31 +17,29 @@ import threading
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
-from typing import Any, ClassVar, NamedTuple, Protocol
+from typing import Any, ClassVar
 from urllib.parse import quote
 
 from .._base.errors import GatewayError
 from .._base.gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
 from .._base.log import log
 from .._base.signals import BLAME_SECONDS, handle
-from .._base.values import Duration, Limits, encode, milliseconds
+from .._base.values import Duration, encode, milliseconds
 from .._jobs.job import RELEASE, Job, Outcome, Policy, TaskJob
 from .health import CONNECTING
+from .isolation import ALONE_JOBS, ALONE_SECONDS, SPARE_ATTEMPTS, Isolation, Stage
 from .keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
-from .letters import Callbacks, LetterReader
+from .letters import LetterReader
 from .pace import Pace
 from .runs import runs_field
+from .settings import differences
+from .source import ScheduleOwner, Source
 
 REPORT_SIZE_MAX = 400_000  # characters of results and follow-ups in a request for several jobs
 # A worker fetches the jobs for this much time ahead, or for two round trips. It returns those that wait much longer.
 AHEAD_SECONDS = 0.05
 WAITING_SECONDS = 1.0
 REQUESTS_MAX = 8  # receives or reports in flight, if one cannot carry the jobs of a round trip
-ALONE_SECONDS = 60.0  # how long a job that must run alone waits for the others
-# A dead worker leaves many jobs that it had only fetched, after those that it was running. If this many have run alone,
-# or two for each that runs at once, the others run normally while they have attempts to spare.
-ALONE_JOBS = 16
-SPARE_ATTEMPTS = 3  # a job that arrives from a dead worker in a later attempt always runs alone
 SLOW_SECONDS = 300.0  # a job that runs for this long is logged
 PROGRESS_SECONDS = 0.5
 EXTEND_SECONDS = 2.0  # the longest time between two extensions, whose responses report cancelled jobs
@@ -49,29 +48,14 @@ EXTEND_SECONDS = 2.0  # the longest time between two extensions, whose responses
 SIGNAL_SECONDS, SIGNAL_PAUSE_SECONDS = 0.5, 5.0
 LAST_REPORT_SECONDS = 3.0  # after the limit for stopping, if the gateway is away
 SETTINGS_SECONDS = 60.0  # between two checks of the group's stored settings
-LIMIT_WARNINGS = {  # by who has stored a limit, and whether this worker has its own value
-    ("administrator", True): "because drmqctl groups alter overrides the code",
-    ("worker", False): "which another or an earlier worker has set. To remove it, pass 0",
-}
 
 
-class Source(NamedTuple):
-    """The queues of a worker, each with the attempts that it sets for the group."""
+class Signals(enum.Enum):
+    """Whether a worker of this process handles the stop signals, and whether it has received one."""
 
-    gateway: Gateway
-    group: str
-    attempts: dict[str, int | None]
-    limits: dict[str, Limits]
-    task_attempts: int | None = None  # the fewest that any of their tasks has; None: the jobs are not tasks
-    callbacks: Callbacks | None = None  # for on_dead
-
-
-class ScheduleOwner(Protocol):
-    """What a worker needs of the schedules of its app."""
-
-    def maintain(self, source: Source, stopping: threading.Event, had_outage: threading.Event) -> None: ...
-
-    def check_owners(self, jobs: list[Job], known: set[str]) -> None: ...
+    UNHANDLED = enum.auto()
+    AWAITED = enum.auto()
+    RECEIVED = enum.auto()
 
 
 class Workers:
@@ -82,17 +66,36 @@ class Workers:
     """
 
     running: ClassVar[set[LeaseHolder]] = set()
-    has_signals = is_signalled = False
+    signals = Signals.UNHANDLED
     signal_time = -math.inf
     helper_numbers = itertools.count(1)
 
     @classmethod
     def forget(cls) -> None:
-        cls.running, cls.has_signals, cls.is_signalled = set(), False, False
+        cls.running = set()
+        cls.signals = Signals.UNHANDLED
 
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=Workers.forget)
+
+
+class SignalWait:
+    """Failures that a stop signal may have caused. They wait for a moment, in case the worker gets that signal too."""
+
+    def __init__(self) -> None:
+        self.failures: deque[tuple[Job, Outcome]] = deque()
+        self.end = -math.inf
+
+    def hold(self, job: Job, outcome: Outcome) -> bool:
+        """Returns False if the failure must be reported at once."""
+        now = time.monotonic()
+        if now > self.end + SIGNAL_PAUSE_SECONDS and Workers.signals is not Signals.UNHANDLED:
+            self.end = now + SIGNAL_SECONDS
+        if now >= self.end:
+            return False
+        self.failures.append((job, outcome))
+        return True
 
 
 class LeaseHolder:
@@ -105,35 +108,53 @@ class LeaseHolder:
     def __init__(self, concurrency: int, lease: Duration, prefetch: int, stop_timeout: Duration | None) -> None:
         if concurrency < 1 or prefetch < 0:
             raise ValueError("concurrency must be at least 1, and prefetch at least 0")
-        self._concurrency, self._prefetch = concurrency, prefetch
+        self._concurrency = concurrency
+        self._prefetch = prefetch
         self._lease_ms = milliseconds("lease", lease, 1000, 12 * 3_600_000)
         self._stop_seconds = math.inf if stop_timeout is None else milliseconds("stop_timeout", stop_timeout) / 1000
         self._lock = threading.RLock()
-        self._has_room, self._has_outcomes = threading.Condition(self._lock), threading.Condition(self._lock)
-        self._stopping, self._ended = threading.Event(), threading.Event()
+        self._has_room = threading.Condition(self._lock)
+        self._has_outcomes = threading.Condition(self._lock)
+
+        # Receiving
+        self._ahead = 0  # the number of jobs to fetch ahead
+        self._ahead_seconds = AHEAD_SECONDS
+        self._job_seconds = 0.0  # a moving average
+        self._pace = Pace()
+        self._requested = 0  # the jobs that further receives have asked for
+        self._preferred_queue: str | None = None  # its job was returned because others took too long, so it goes next
+        self._limited: set[str] = set()  # the queues that have a concurrency
+        self._stall_end = 0.0  # when a handler last released the GIL after holding it for long
+        self._other_apps: set[str] = set()  # whose scheduled jobs it has received
+
+        # Running
         self._held: set[Job] = set()
         self._waiting: deque[Job] = deque()
+        self._running = 0
+        self._isolation = Isolation()
+
+        # Reporting
         self._outcomes: dict[tuple[str, Outcome], deque[Job]] = {}
-        self._alone: Job | None = None  # a job whose last worker died; no other job starts while it is held
-        self._is_alone_due = False
-        self._ran_alone, self._last_crash = 0, -math.inf
-        self._passed_over: str | None = None  # a queue whose job was returned because others took too long
-        self._limited: set[str] = set()  # the queues that have a concurrency
-        self._running = self._ahead = self._interrupted = 0
-        self._job_seconds = self._next_warning = self._stall_end = 0.0
-        self._ahead_seconds, self._stop_deadline = AHEAD_SECONDS, math.inf
-        self._requested = self._report_failures = 0  # the first counts the jobs that further receives have asked for
-        self._pace = Pace()
-        self._give_up = 0.0
-        self._has_lost_runs = self._logs_jobs = self._is_watched = False
+        self._signal_wait = SignalWait()
+        self._report_failures = 0  # in a row
+        self._give_up = 0.0  # when a stopping worker abandons a report that fails; 0 if none has failed
+        self._has_lost_runs = False
+
+        # Logs and probes
+        self._logs_jobs = False
+        self._is_watched = False
+        self._ends: Counter[str] = Counter()
         self._outage: str | None = CONNECTING  # according to the last request
         self._had_outage = threading.Event()  # since the last check of the schedules
-        self._other_apps: set[str] = set()  # whose scheduled jobs it has received
-        self._ends: Counter[str] = Counter()
+        self._next_warning = 0.0
+
+        # Stopping
+        self._stopping = threading.Event()
+        self._ended = threading.Event()
+        self._stop_deadline = math.inf
         self._is_signalled = False
         self._helper_number = 0  # 0 if it is no helper
-        self._doubtful: list[tuple[Job, Outcome]] = []  # failures that wait for a signal until _doubt_end
-        self._doubt_end = -math.inf
+        self._interrupted = 0  # the jobs that were still running at the deadline
         self._error: BaseException | None = None
 
     def _dispatch(self) -> None:
@@ -151,7 +172,7 @@ class LeaseHolder:
 
     def _must_run_alone(self, job: Job) -> bool:
         """Decides about a job whose last worker died."""
-        if self._ran_alone < max(ALONE_JOBS, 2 * self._concurrency):
+        if self._isolation.count < max(ALONE_JOBS, 2 * self._concurrency):
             return True
         return job.attempt >= min(self._source.attempts[job.queue] or 3, SPARE_ATTEMPTS + 1)
 
@@ -179,7 +200,8 @@ class LeaseHolder:
             if next(count):  # a second signal has interrupted the handler of the first
                 restore(second)
                 return signal.raise_signal(number)
-            Workers.signal_time, Workers.is_signalled = time.monotonic(), True
+            Workers.signal_time = time.monotonic()
+            Workers.signals = Signals.RECEIVED
             restore(second)
             for worker in {self, *Workers.running.copy()}:
                 worker._is_signalled = True
@@ -190,24 +212,25 @@ class LeaseHolder:
             yield
             return
         previous = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT, *others)}
-        Workers.has_signals = True
+        if Workers.signals is Signals.UNHANDLED:
+            Workers.signals = Signals.AWAITED
         for number in previous:
             handle(number, on_signal)
         try:
             yield
-            while Workers.is_signalled and (running := Workers.running.copy()):
+            while Workers.signals is Signals.RECEIVED and (running := Workers.running.copy()):
                 if all(worker._helper_number for worker in running):
                     max(running, key=lambda worker: worker._helper_number).stop()
                 time.sleep(0.01)
         finally:
             restore()
-            Workers.has_signals = Workers.is_signalled = False
+            Workers.signals = Signals.UNHANDLED
 
     @contextlib.contextmanager
     def _registered(self) -> Iterator[None]:
         Workers.running.add(self)
         try:
-            if Workers.is_signalled and not self._helper_number:
+            if Workers.signals is Signals.RECEIVED and not self._helper_number:
                 self.stop()
             yield
         finally:
@@ -264,18 +287,22 @@ class LeaseHolder:
             self._board.cells[HEARTBEAT] = now_ms()
             with self._lock:
                 self._watch(time.monotonic())
-                while self._doubtful and (self._is_signalled or time.monotonic() > self._doubt_end):
-                    self._settle(*self._doubtful.pop(0))
+                wait = self._signal_wait
+                while wait.failures and (self._is_signalled or time.monotonic() > wait.end):
+                    self._settle(*wait.failures.popleft())
                 self._advance()
                 self._beat()
         self._keeper.close()
 
     def _check_settings(self) -> None:
         """Warns once of each stored setting that differs from the code. The worker may lack the right to see them."""
-        path, known = f"/consumer-groups/{quote(self._source.group, safe='')}/settings", list[str]()
+        path = f"/consumer-groups/{quote(self._source.group, safe='')}/settings"
+        known = list[str]()
         while True:
             try:
-                before, known = known, list(self._differences(self._source.gateway.once("GET", path)))
+                settings = self._source.gateway.once("GET", path)
+                before = known
+                known = list(differences(self._source, settings))
                 for text in known:
                     if text not in before:
                         log.warning("%s", text)
@@ -284,27 +311,6 @@ class LeaseHolder:
                     return
             if self._stopping.wait(SETTINGS_SECONDS):
                 return
-
-    def _differences(self, settings: dict[str, Any]) -> Iterator[str]:
-        group, has_tasks = self._source.group, self._source.task_attempts is not None
-        attempts, set_by = max(count or 0 for count in self._source.attempts.values()), settings.get("set_by", {})
-        tries = set_by.get("max_attempts") == "administrator" and settings.get("max_attempts")
-        if tries and attempts and (tries < attempts if has_tasks else tries != attempts):  # tasks count their own
-            yield f"The option attempts is overridden: drmqctl groups alter has set it to {tries} for group {group}"
-        for name in "rate", "concurrency", "per_key":
-            is_by_worker, option = set_by.get(name) == "worker", name.replace("_", "-")
-            # The libraries have no option for a limit per key, so an administrator's is expected.
-            if settings.get(name) not in (None, "none") and (is_by_worker or name != "per_key"):
-                yield (
-                    f"All queues of group {group} have the limit --{option}={settings[name]}, which "
-                    f"{'another worker' if is_by_worker else 'an administrator'} has set. "
-                    f"To remove it, run: drmqctl groups alter {group} --{option}=default"
-                )
-        for stored in settings.get("queues", []):
-            for name in ("rate", "concurrency") if stored["topic"] in self._source.attempts else ():
-                is_declared = f"queue_{name}" in self._source.limits.get(stored["topic"], {})
-                if cause := LIMIT_WARNINGS.get((stored["set_by"].get(name), is_declared)):
-                    yield f"Queue {stored['topic']} has the {name} {stored[name]}, {cause}"
 
     def _is_stalled(self) -> bool:
         return now_ms() - self._board.cells[HEARTBEAT] > self._lease_ms / 3
@@ -328,7 +334,9 @@ class LeaseHolder:
         unreported = len(self._held) - self._running - len(self._waiting)
         is_lagging = unreported > self._concurrency + self._ahead
         is_worthwhile = room > min(self._ahead // 2, LEASES_MAX - 1)
-        return min(room, LEASES_MAX) if is_worthwhile and not is_lagging and not self._alone else 0
+        if is_lagging or not is_worthwhile or self._isolation.job:
+            return 0
+        return min(room, LEASES_MAX)
 
     def _room_in(self, queue: str) -> int:
         """Keeps fetching ahead from undoing a limit.
@@ -357,10 +365,10 @@ class LeaseHolder:
                 room = self._has_room.wait_for(lambda: self._stopping.is_set() or self._room_in(queue))
                 if self._stopping.is_set():
                     return 0
-                if self._passed_over in (None, queue):
+                if self._preferred_queue in (None, queue):
                     return room
                 if not self._has_room.wait_for(lambda: self._room() == 0, 0.25):
-                    self._passed_over = None
+                    self._preferred_queue = None
 
     def _receive_with_letters(self, polls: Gateway, queue: str) -> None:
         source = self._source
@@ -375,16 +383,21 @@ class LeaseHolder:
         return {"lease_ms": self._lease_ms, "consumer_id": f"{socket.gethostname()[:64]}:{os.getpid()}"}
 
     def _receive(self, polls: Gateway, queue: str) -> None:
-        failures, most, has_backlog, path = 0, LEASES_MAX, False, f"{self._path(queue)}/receive"
+        failures = 0
+        most = LEASES_MAX
+        has_backlog = False
+        path = f"{self._path(queue)}/receive"
         notices: dict[str, str | None] = {}
         further: deque[threading.Thread] = deque()
-        limits, kind = self._source.limits.get(queue, {}), TaskJob if self._source.task_attempts else Job
+        limits = self._source.limits.get(queue, {})
+        kind = TaskJob if self._source.task_attempts else Job
         request = self._identity() | {"max_attempts": self._source.attempts[queue], "wait_for_topic": True, **limits}
         request["runs"] = []  # a gateway that reports no attempts rejects this field before it leases a job
 
         def receive_once(count: int, wait_ms: float) -> None:
             nonlocal failures, most, has_backlog
-            begin, body = time.monotonic(), encode(request | {"max_messages": count, "wait_ms": wait_ms})
+            begin = time.monotonic()
+            body = encode(request | {"max_messages": count, "wait_ms": wait_ms})
             try:
                 reply = polls.once("POST", path, body, timeout=POLL_SECONDS + RESPONSE_SECONDS)
             except GatewayError as error:
@@ -397,15 +410,20 @@ class LeaseHolder:
                 self._stopping.wait(backoff(failures))
                 failures += 1
                 return
-            failures, messages, self._outage = 0, reply["messages"], None
-            if messages:
-                (self._limited.add if reply.get("limited") else self._limited.discard)(queue)
-            if has_backlog := len(messages) == count > 1:  # the jobs were there, so this was the time of a round trip
+            failures = 0
+            messages = reply["messages"]
+            self._outage = None
+            if messages and reply.get("limited"):
+                self._limited.add(queue)
+            elif messages:
+                self._limited.discard(queue)
+            has_backlog = len(messages) == count > 1
+            if has_backlog:  # the jobs were there, so this was the time of a round trip
                 self._ahead_seconds = min(max(AHEAD_SECONDS, 2 * (time.monotonic() - begin)), WAITING_SECONDS / 2)
             self._log_notices(queue, notices, reply.get("paused"), reply.get("warning"))
             if messages:
-                # After a crash, the next jobs are probably those of the same worker.
-                most = 1 if self._accept([kind(queue, message) for message in messages], begin) else LEASES_MAX
+                has_crashed = self._accept([kind(queue, message) for message in messages], begin)
+                most = 1 if has_crashed else LEASES_MAX  # the next jobs are probably those of the same worker
             elif reply.get("paused"):
                 self._stopping.wait(0.25)
 
@@ -438,11 +456,16 @@ class LeaseHolder:
 
     def _accept(self, jobs: list[Job], begin: float) -> bool:
         """Returns whether one of the jobs must run alone."""
-        now, lease, queue = time.monotonic(), self._lease_ms / 1000, jobs[0].queue
-        path, extended_until = self._path(queue), functools.partial(self._extended_until, now)
+        now = time.monotonic()
+        lease = self._lease_ms / 1000
+        queue = jobs[0].queue
+        path = self._path(queue)
+        extended_until = functools.partial(self._extended_until, now)
         self._keeper.send({job._serial: (path, job._message["lease"], "confirm" in job._message) for job in jobs})
         for job in jobs:
-            job._since, job._deadline, job._extended_until = now, now + lease, extended_until
+            job._since = now
+            job._deadline = now + lease
+            job._extended_until = extended_until
         # If a handler held the GIL, the response may have waited for longer than the lease.
         if (self._is_stalled() or self._stall_end > begin) and not self._extend(queue, jobs):
             for job in jobs:
@@ -452,15 +475,13 @@ class LeaseHolder:
         suspects = [job for job in jobs if job._message.get("crashed")]
         with self._lock:
             if suspects:
-                if now > self._last_crash + ALONE_SECONDS:
-                    self._ran_alone = 0
-                self._last_crash = now
+                self._isolation.note_crash(now)
             crashed = next(filter(self._must_run_alone, suspects), None)
             self._held.update(jobs)
-            if self._passed_over == queue:
-                self._passed_over = None
-            if crashed and not self._alone:
-                self._alone, self._is_alone_due = crashed, True
+            if self._preferred_queue == queue:
+                self._preferred_queue = None
+            if crashed and not self._isolation.job:
+                self._isolation.begin(crashed)
                 jobs.remove(crashed)
             self._waiting.extend(jobs)
             self._advance()
@@ -474,19 +495,21 @@ class LeaseHolder:
     # Running
 
     def _advance(self) -> None:
-        alone, is_stopping = self._alone, self._stopping.is_set()
+        alone = self._isolation.job
+        is_stopping = self._stopping.is_set()
         if alone or is_stopping:
             for job in [job for job in self._waiting if is_stopping or job is not alone]:
                 self._settle(job, RELEASE)
             self._waiting = deque(job for job in self._waiting if not is_stopping and job is alone)
-        if alone and self._is_alone_due:
+        if alone and self._isolation.stage is Stage.DRAINING:
             if is_stopping:
-                self._is_alone_due = False
+                self._isolation.stage = Stage.DISPATCHED
                 self._settle(alone, RELEASE)
             elif len(self._held) == 1 or time.monotonic() > alone._since + ALONE_SECONDS:
                 log.warning("Job %s runs alone, because its last worker died or lost its lease", alone)
-                self._is_alone_due, alone._since = False, time.monotonic()
-                self._ran_alone += 1
+                self._isolation.stage = Stage.DISPATCHED
+                alone._since = time.monotonic()
+                self._isolation.count += 1
                 self._waiting.append(alone)
         self._dispatch()
 
@@ -499,7 +522,8 @@ class LeaseHolder:
                 return not self._post(job.queue, Outcome("start"), [job]) and not job._is_finished
             except GatewayError as error:
                 self._warn("start", error)
-                if self._stopping.wait(backoff(failures) if error.retriable else 1) or job.lost or not error.retriable:
+                is_stopping = self._stopping.wait(backoff(failures) if error.retriable else 1)
+                if is_stopping or job.lost or not error.retriable:
                     return False
                 failures += 1
         return True
@@ -514,7 +538,8 @@ class LeaseHolder:
         self._ahead = min(self._prefetch, self._ahead + 3 * count, fitting, finishing)
 
     def _is_overdue(self, job: Job, now: float) -> bool:
-        seconds, limit_ms = now - job._since, self._policy_of(job).timeout_ms
+        seconds = now - job._since
+        limit_ms = self._policy_of(job).timeout_ms
         if seconds > SLOW_SECONDS and not job._is_logged:
             job._is_logged = True
             log.warning("Job %s has been running for %d s", job, seconds)
@@ -537,10 +562,7 @@ class LeaseHolder:
             log.warning("Job %s keeps its attempt and will run again, because a signal has stopped its programs", job)
             outcome = RELEASE
         elif outcome.is_excusable:
-            if (now := time.monotonic()) > self._doubt_end + SIGNAL_PAUSE_SECONDS and Workers.has_signals:
-                self._doubt_end = now + SIGNAL_SECONDS
-            if now < self._doubt_end:
-                self._doubtful.append((job, outcome))
+            if self._signal_wait.hold(job, outcome):
                 return
             outcome = outcome._replace(is_excusable=False)
         if (key := (job.queue, outcome)) not in self._outcomes:
@@ -555,18 +577,22 @@ class LeaseHolder:
             body += f',"results":[{",".join(job._result or "null" for job in jobs)}]'
         if outcome.has_follow_ups:
             body += f',"follow_ups":[{",".join(job._follow_up for job in jobs)}]'
-        path, headers = f"{self._path(queue)}/{outcome.route}", {"Drmq-Decline": "1"} if outcome.is_declined else {}
+        path = f"{self._path(queue)}/{outcome.route}"
+        headers = {"Drmq-Decline": "1"} if outcome.is_declined else {}
         if outcome.route == "nack" and self._source.task_attempts:  # one task's failures must not pause the others
             headers["Drmq-No-Breaker"] = "1"
         runs = runs_field(jobs, jobs[0]._is_task) if outcome.end() else ""
-        reply, self._outage = self._post_body(path, body, runs, timeout, headers), None
+        reply = self._post_body(path, body, runs, timeout, headers)
+        self._outage = None
         if outcome.route == "nack" and "warning" in reply:
             log.warning("%s", reply["warning"])
-        stale, cancelled = set(reply.get("stale", ())), set(reply.get("cancelled", ()))
+        stale = set(reply.get("stale", ()))
+        cancelled = set(reply.get("cancelled", ()))
         for job in jobs if cancelled else ():
             if job._message["lease"] in cancelled and not job._is_cancelled:
                 log.info("Job %s was cancelled", job)
-                job._is_cancelled, job._stop_time = True, min(job._stop_time, time.monotonic())
+                job._is_cancelled = True
+                job._stop_time = min(job._stop_time, time.monotonic())
         return [job for job in jobs if job._message["lease"] in stale] if stale else []
 
     def _post_body(self, path: str, body: str, runs: str, timeout: float, headers: dict[str, str]) -> dict[str, Any]:
@@ -595,10 +621,12 @@ class LeaseHolder:
             if not self._outcomes:
                 return None
             queue, outcome = key = next(iter(self._outcomes))
-            rest, size = self._outcomes.pop(key), 0
+            rest = self._outcomes.pop(key)
+            size = 0
             jobs: list[Job] = []
             while rest and len(jobs) < (1 if outcome.is_single else LEASES_MAX):
-                if (size := size + len(rest[0]._result) + len(rest[0]._follow_up)) > REPORT_SIZE_MAX and jobs:
+                size += len(rest[0]._result) + len(rest[0]._follow_up)
+                if jobs and size > REPORT_SIZE_MAX:
                     break
                 jobs.append(rest.popleft())
             if rest:
@@ -608,7 +636,8 @@ class LeaseHolder:
     def _report(self) -> None:
         further: deque[threading.Thread] = deque()
         while report := self._next_report():
-            may_overlap = len(report[2]) == LEASES_MAX and not report[1].has_follow_ups  # those must stay in order
+            _, outcome, jobs = report
+            may_overlap = len(jobs) == LEASES_MAX and not outcome.has_follow_ups  # those must stay in order
             if may_overlap and self._is_distant() and not self._report_failures:
                 self._spawn_beside(further, self._deliver, *report)
             else:
@@ -617,11 +646,13 @@ class LeaseHolder:
     def _deliver(self, queue: str, outcome: Outcome, jobs: list[Job]) -> None:
         again = None
         try:
-            if (stale := self._post(queue, outcome, jobs)) and outcome != RELEASE:
+            stale = self._post(queue, outcome, jobs)
+            if stale and outcome != RELEASE:
                 log.warning("The leases of these jobs ended too early: %s", ", ".join(map(str, stale)))
             if end := outcome.end():
                 self._count(end, [job for job in jobs if job not in stale] if stale else jobs)
-            self._report_failures, self._give_up = 0, 0.0
+            self._report_failures = 0
+            self._give_up = 0.0
         except GatewayError as error:
             if self._stopping.is_set():
                 self._give_up = self._give_up or time.monotonic() + min(30, self._lease_ms / 1000)
@@ -629,7 +660,8 @@ class LeaseHolder:
             if error.retriable and not 0 < self._give_up < time.monotonic():
                 self._warn(outcome.route, error)
                 time.sleep(backoff(self._report_failures))
-                again, self._report_failures = outcome, self._report_failures + 1
+                again = outcome
+                self._report_failures = self._report_failures + 1
             elif (outcome.has_results or outcome.has_follow_ups) and not error.retriable:
                 again = outcome._replace(is_single=True) if len(jobs) > 1 else self._unstored(jobs[0], error)
             else:
@@ -645,8 +677,8 @@ class LeaseHolder:
                     self._outcomes[queue, again].rotate(len(jobs))
                 return
             self._held.difference_update(jobs)
-            if self._alone not in self._held:
-                self._alone = None
+            if self._isolation.job not in self._held:
+                self._isolation.end()
             self._advance()
             self._has_room.notify_all()
             self._has_outcomes.notify()
@@ -657,7 +689,9 @@ class LeaseHolder:
         return job._failure(GatewayError(f"Cannot store {what}: {error}", error.status, error.problem))
 
     def _extend(self, queue: str, jobs: list[Job]) -> bool:
-        now, lease, fields = time.monotonic(), self._lease_ms / 1000, f',"lease_ms":{self._lease_ms}'
+        now = time.monotonic()
+        lease = self._lease_ms / 1000
+        fields = f',"lease_ms":{self._lease_ms}'
         progress = [job._progress for job in jobs]
         if any(progress):
             fields += f',"progress":[{",".join(text or "null" for text in progress)}]'
@@ -667,11 +701,13 @@ class LeaseHolder:
             self._warn("extend", error)
             return False
         for job, text in zip(jobs, progress, strict=True):
-            job._deadline, job._sent_progress = 0 if job in stale else now + lease, text
+            job._deadline = 0 if job in stale else now + lease
+            job._sent_progress = text
         return True
 
     def _keep_leases(self) -> None:
-        lease, next_progress = self._lease_ms / 1000, 0.0
+        lease = self._lease_ms / 1000
+        next_progress = 0.0
         while not self._ended.wait(tick_seconds(self._lease_ms)):
             now = time.monotonic()
             if with_progress := now >= next_progress:
@@ -679,7 +715,8 @@ class LeaseHolder:
             due: dict[str, list[Job]] = {}
             with self._lock:
                 while self._waiting and now > self._waiting[0]._since + WAITING_SECONDS:
-                    self._ahead, self._passed_over = 0, self._waiting[0].queue
+                    self._ahead = 0
+                    self._preferred_queue = self._waiting[0].queue
                     self._settle(self._waiting.popleft(), RELEASE)
                 for job in self._held:
                     is_news = with_progress and job._progress != job._sent_progress

@@ -42,7 +42,8 @@ def sizes(*texts: str) -> tuple[int, int]:
 
 def inherit(message: Message, headers: dict[str, str]) -> bool:
     """Adds as many of the headers as a follow-up job can carry, beginning with the trace. Returns whether all fit."""
-    own, is_complete = message["headers"], True
+    own = message["headers"]
+    is_complete = True
     raw, escaped = sizes(message["value"], message.get("key", ""), *own, *own.values())
     for name, value in sorted(headers.items(), key=lambda pair: pair[0] not in ("traceparent", "tracestate")):
         if name in own or name.lower().startswith("drmq-"):
@@ -51,7 +52,9 @@ def inherit(message: Message, headers: dict[str, str]) -> bool:
         if "\0" in name + value or len(own) >= HEADERS_MAX or not fits(raw + more[0], escaped + more[1]):
             is_complete = False
         else:
-            own[name], raw, escaped = value, raw + more[0], escaped + more[1]
+            own[name] = value
+            raw = raw + more[0]
+            escaped = escaped + more[1]
     return is_complete
 
 
@@ -72,7 +75,8 @@ def callback_for(template: Message, queue: str, letter: Message) -> Message:
         "attempts": letter["attempts"],
         "first": int(SUMMARY_HEADER in job.headers),  # the callback of a batch has no stored first argument
     }
-    data, own = json.loads(template["value"]), template.get("headers", {}) | {PARENT_HEADER: f"{queue}/{position}"}
+    data = json.loads(template["value"])
+    own = template.get("headers", {}) | {PARENT_HEADER: f"{queue}/{position}"}
     data["args"].insert(0, {TAG: DEAD_TYPE, "value": dead})
     text = "on_dead for job %s of queue %s lacks %s, which cannot be passed on"
     if not fits(*sizes(encode(data), template.get("key", ""), *own, *own.values())):
@@ -93,8 +97,11 @@ class LetterReader:
         stopping: threading.Event,
         warn: Callable[[str, GatewayError], None],
     ) -> None:
-        self._gateway, self._queue, self._callbacks = gateway, queue, callbacks
-        self._stopping, self._warn = stopping, warn
+        self._gateway = gateway
+        self._queue = queue
+        self._callbacks = callbacks
+        self._stopping = stopping
+        self._warn = warn
         self._topics = f"/consumer-groups/{quote(group, safe='')}/topics"
         self._list = f"{self._topics}/{quote(queue, safe='')}/dead-letters"
         self._topic: str | None = None
@@ -111,7 +118,8 @@ class LetterReader:
                 self._fail(error, failures := failures + 1)
 
     def run(self, polls: Gateway, request: Message) -> None:
-        body, failures = encode(request | {"max_messages": LETTERS_MAX, "wait_ms": POLL_SECONDS * 1000}), 0
+        body = encode(request | {"max_messages": LETTERS_MAX, "wait_ms": POLL_SECONDS * 1000})
+        failures = 0
         headers = {"Drmq-Confirm-From": "1"}  # no start is confirmed, so a letter never uses up its attempts
         headers["Drmq-Reader"] = "watcher"
         while not self._stopping.is_set():
@@ -173,7 +181,8 @@ class LetterReader:
         return listed.get(key)
 
     def _settle(self, message: Message, listed: dict[tuple[int, int], Message]) -> None:
-        task, callbacks = TaskJob(self._queue, message).task, self._callbacks
+        task = TaskJob(self._queue, message).task
+        callbacks = self._callbacks
         template = callbacks.by_task.get(task, callbacks.others) if task else None
         is_unknown = task and task not in callbacks.by_task and not callbacks.knows_all
         fields = f'"runs":[["{RUN_NAME}",null,null,null]]'

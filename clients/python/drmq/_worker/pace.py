@@ -7,7 +7,9 @@ Its concurrency and their duration do not show that, because jobs that compute i
 
 class Pace:
     def __init__(self) -> None:
-        self._jobs = self._busy_seconds = self._last_end = 0.0
+        self._jobs = 0.0
+        self._busy_seconds = 0.0
+        self._last_end = 0.0
 
     def record(self, count: int, seconds: float, now: float, window: float) -> float:
         """Records jobs that took `seconds` in all, and returns how many end in `window` seconds at the recent pace."""
@@ -16,5 +18,6 @@ class Pace:
         self._last_end = now
         jobs = self._jobs * window / self._busy_seconds
         if self._busy_seconds > window:
-            self._jobs, self._busy_seconds = jobs, window
+            self._jobs = jobs
+            self._busy_seconds = window
         return jobs

@@ -26,14 +26,20 @@ def run_with_headers(job: Job, task: str, times: str) -> str:
 
 def runs_field(jobs: list[Job], are_tasks: bool) -> str:
     """Jobs mostly have the same task as the one before, which costs only a comparison."""
-    epoch, runs, prefix, task = time.time() - time.monotonic(), [], "", "null"
+    epoch = time.time() - time.monotonic()
+    runs = []
+    prefix = ""
+    task = "null"
     for job in jobs:
-        message, began = job._message, job._began
+        message = job._message
+        began = job._began
         if are_tasks and not (prefix and (message.get("value") or "").startswith(prefix)):
             if match := PLAIN_TASK.match(message.get("value") or ""):
-                prefix, task = match[0], f'"{match[1]}"'
+                prefix = match[0]
+                task = f'"{match[1]}"'
             else:
-                prefix, task = "", reason_json(job.task[:NAME_MAX]) if job.task else "null"
+                prefix = ""
+                task = reason_json(job.task[:NAME_MAX]) if job.task else "null"
         times = f"{int((epoch + began) * 1e3)},{int((job._ended - began) * 1e6)}" if began else "null,null"
         times = f"{message.get('due_at') or 'null'},{times}"
         runs.append(run_with_headers(job, task, times) if message["headers"] else f"{task},{times}")

@@ -8,6 +8,7 @@ A job that passes its limit while the event loop is blocked may only have waited
 again, it gets one short extension.
 """
 
+import enum
 import math
 import queue
 import signal
@@ -25,12 +26,21 @@ BLOCKED_SECONDS = 1.0  # a child whose event loop has not run for this long gets
 HELD_UP_SECONDS = 0.5  # after this time, the loop counts as blocked for the time limits
 
 
+class State(enum.Enum):
+    SERVING = enum.auto()
+    RETIRING = enum.auto()  # it gets no more jobs, and is replaced when those that it has are finished
+    KILLED = enum.auto()  # it was told to log its stacks, and is killed at the next check
+
+
 class SharedChild:
     def __init__(self, child: Child, slots: list[memoryview]) -> None:
-        self.child, self.slots, self.free = child, slots, list(range(len(slots)))
+        self.child = child
+        self.slots = slots
+        self.free = list(range(len(slots)))
         self.jobs: dict[int, tuple[Job, int]] = {}  # by serial number, with the index of the slot
         self.unsent: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
-        self.is_retiring = self.is_killed = self.has_leftovers = False
+        self.state = State.SERVING
+        self.has_leftovers = False  # programs that a stopped job has left running
         self.extended: dict[Job, float] = {}  # the end of each extension, which is infinite until it begins
         self.stopping: set[Job] = set()  # the jobs that are cancelled, or past their limit
         self.overdue: list[Job] = []  # those of them that it had when it was killed
@@ -42,13 +52,18 @@ class SharedChild:
 
     def is_open(self) -> bool:
         is_reserved = len(self.jobs) == 1 and next(iter(self.jobs.values()))[0]._is_isolated
-        return not (self.is_retiring or is_reserved) and self.blocked_seconds() < BLOCKED_SECONDS
+        return self.state is State.SERVING and not is_reserved and self.blocked_seconds() < BLOCKED_SECONDS
+
+    def retire(self) -> None:
+        if self.state is State.SERVING:
+            self.state = State.RETIRING
 
     def started(self) -> list[Job]:
         return [job for serial, (job, index) in self.jobs.items() if self.slots[index][RUNNING] == serial]
 
     def add(self, job: Job) -> None:
-        self.jobs[job._serial], job._since = (job, self.free.pop()), math.inf
+        self.jobs[job._serial] = (job, self.free.pop())
+        job._since = math.inf
         self.unsent.put(job)
 
     def remove(self, job: Job) -> None:
@@ -76,29 +91,34 @@ class SharingSupervisor(Supervisor):
             if self._isolated and not shared.jobs:
                 job = self._isolated.popleft()
             elif self._waiting:
-                job, self._running = self._waiting.popleft(), self._running + 1
+                job = self._waiting.popleft()
+                self._running = self._running + 1
             else:
                 break
             shared.add(job)
             shared.child.jobs_done += 1
-            shared.is_retiring = shared.child.jobs_done >= self._max_jobs
+            if shared.child.jobs_done >= self._max_jobs:
+                shared.retire()
 
     def _watch(self, now: float) -> None:
         for shared in self._children:
             started = shared.started()
             is_held_up = shared.blocked_seconds() > HELD_UP_SECONDS
             for job in started:
-                slot, job._since = shared.slots[shared.jobs[job._serial][1]], min(job._since, now)
+                slot = shared.slots[shared.jobs[job._serial][1]]
+                job._since = min(job._since, now)
                 if self._is_overdue(job, now):
                     self._expire(shared, job, now, is_held_up, len(started) > 1)
                 must_stop = job.cancelled or (job._stop_time <= now and shared.extended.get(job) != math.inf)
-                slot[LOST], slot[STOP] = job._serial * job.lost, job._serial * must_stop
+                slot[LOST] = job._serial if job.lost else 0
+                slot[STOP] = job._serial if must_stop else 0
             shared.stopping = {job for job in started if job._stop_time <= now}
             is_ignored = any(now > job._stop_time + GRACE_SECONDS for job in shared.stopping)
-            if shared.is_killed:
+            is_stuck = not started and shared.blocked_seconds() > IDLE_SECONDS
+            if shared.state is State.KILLED:
                 kill_family(shared.child.process.pid)
-            elif is_ignored or now > self._stop_deadline or (not started and shared.blocked_seconds() > IDLE_SECONDS):
-                shared.is_killed = shared.is_retiring = True
+            elif is_ignored or is_stuck or now > self._stop_deadline:
+                shared.state = State.KILLED
                 shared.overdue = list(shared.stopping)
                 shared.was_responsive = shared.blocked_seconds() < BLOCKED_SECONDS
                 shared.child.process.send_signal(signal.SIGQUIT)  # it has until the next call to log its stacks
@@ -136,13 +156,13 @@ class SharingSupervisor(Supervisor):
             while child.is_alive():
                 self._handle(shared, child.receive(0.1))
                 with self._lock:
-                    if not shared.jobs and (shared.is_retiring or self._stopping.is_set()):
+                    if not shared.jobs and (shared.state is not State.SERVING or self._stopping.is_set()):
                         break
         finally:
             with self._lock:
                 self._children.remove(shared)
             shared.unsent.put(None)
-            if shared.jobs or shared.is_killed or shared.has_leftovers or not child.is_alive():
+            if shared.jobs or shared.state is State.KILLED or shared.has_leftovers or not child.is_alive():
                 self._bury(shared, child.kill(0 if child.is_alive() else 1))
 
     def _send_jobs(self, shared: SharedChild) -> None:
@@ -160,7 +180,8 @@ class SharingSupervisor(Supervisor):
     def _handle(self, shared: SharedChild, message: Any) -> None:
         if not message or not (entry := shared.jobs.get(message[1])):
             return
-        job, pid = entry[0], shared.child.process.pid
+        job = entry[0]
+        pid = shared.child.process.pid
         if message[0] == "progress":
             job._progress = message[2]
             return
@@ -168,10 +189,11 @@ class SharingSupervisor(Supervisor):
         if outcome == RELEASE:  # it has stopped on request, but the programs that it started may not have
             outcome = RELEASE if job.cancelled else self._timed_out(job)
             shared.has_leftovers = shared.has_leftovers or has_programs(pid)
-        if is_large and not shared.is_retiring:
+        if is_large and shared.state is State.SERVING:
             log.info("Process %d uses more than --max-memory, and is replaced", pid)
         with self._lock:
-            shared.is_retiring = shared.is_retiring or is_large or shared.has_leftovers
+            if is_large or shared.has_leftovers:
+                shared.retire()
             self._ran(1, job._ended - job._began)
             self._finish(shared, job, outcome)
 
@@ -188,19 +210,21 @@ class SharingSupervisor(Supervisor):
         while message := shared.child.receive(0):
             self._handle(shared, message)
         with self._lock:
-            started, now = shared.started(), time.monotonic()
+            started = shared.started()
+            now = time.monotonic()
             if not started and not shared.has_leftovers and not self._stopping.is_set():
                 log.warning("An idle process %s, and is replaced", how)
             for job, _ in list(shared.jobs.values()):
                 self._policy_of(job)
-                job._began, job._ended = job._since if job._since < now else 0, now
+                job._began = job._since if job._since < now else 0
+                job._ended = now
                 if job.cancelled:
                     self._finish(shared, job, RELEASE)
                 elif job in started and now > self._stop_deadline:
                     self._finish(shared, job, self._interrupt(job))
                 elif job in shared.overdue and (shared.was_responsive or started == [job]):
                     self._finish(shared, job, self._timed_out(job))
-                elif started == [job] and not shared.is_killed:
+                elif started == [job] and shared.state is not State.KILLED:
                     self._finish(shared, job, job._outcome(WorkerDied(how, shared.child)))
                 else:
                     shared.remove(job)
@@ -210,8 +234,10 @@ class SharingSupervisor(Supervisor):
     def _put_back(self, job: Job, how: str | None, is_cause_known: bool) -> None:
         if how:
             log.warning("Job %s keeps its attempt and runs again, because the process that it shared %s", job, how)
-            job._is_isolated, job._is_excused = job._is_excused or not is_cause_known, True
-        job._since, job._stop_time = time.monotonic(), math.inf
+            job._is_isolated = job._is_excused or not is_cause_known
+            job._is_excused = True
+        job._since = time.monotonic()
+        job._stop_time = math.inf
         if job._is_isolated:
             self._isolated.append(job)
         else:

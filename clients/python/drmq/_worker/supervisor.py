@@ -2,6 +2,7 @@
 """The parent process of drmq-tasks. It holds the leases, and never loads the app. One thread serves each child."""
 
 import contextlib
+import enum
 import functools
 import math
 import mmap
@@ -16,7 +17,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from multiprocessing.connection import Connection
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._base.errors import Error
 from .._base.gateway import Gateway
@@ -25,8 +26,10 @@ from .._base.values import Duration
 from .._jobs.job import ACK, RELEASE, Job, Outcome, Policy
 from .family import has_programs, kill_family, reap_orphans, spawn
 from .health import LOADING, STOPPING, Health
+from .isolation import SPARE_ATTEMPTS
 from .keeper import LOST, PID, RUNNING, STOP, Board, shared_file
-from .leases import AHEAD_SECONDS, SPARE_ATTEMPTS, LeaseHolder, Source
+from .leases import AHEAD_SECONDS, LeaseHolder
+from .source import Source
 
 LIST_SECONDS = 0.01  # a child gets the jobs for this much time at once, and starts none of them after AHEAD_SECONDS
 LIST_MAX = 4000
@@ -51,9 +54,12 @@ class Child:
     """A new interpreter rather than a fork, so that it shares no connections, locks or threads with another process."""
 
     def __init__(self, board: Board, index: int) -> None:
-        self.index, self.slot, self.jobs_done = index, board.slots[index], 0
+        self.index = index
+        self.slot = board.slots[index]
+        self.jobs_done = 0
         self.slot[RUNNING] = 0
-        (ours, theirs), times_fd = socket.socketpair(), shared_file(LIST_MAX + 1)
+        (ours, theirs) = socket.socketpair()
+        times_fd = shared_file(LIST_MAX + 1)
         self.times = memoryview(mmap.mmap(times_fd, 0)).cast("d")
         program = f"import sys; sys.path[:] = {[os.getcwd(), *sys.path]!r}\n"
         program += f"from drmq._child import main; main({theirs.fileno()}, {board.fd}, {index}, {times_fd})"
@@ -67,7 +73,8 @@ class Child:
         self.slot[PID] = self.process.pid
         self._poll = select.poll()
         self._poll.register(self.connection, select.POLLIN)
-        self._is_open, self._send_lock = True, threading.Lock()
+        self._is_open = True
+        self._send_lock = threading.Lock()
 
     def send(self, message: object) -> None:
         with self._send_lock, contextlib.suppress(OSError):
@@ -90,13 +97,73 @@ class Child:
             self.process.wait(grace_seconds)
         if self.slot[PID]:
             kill_family(self.process.pid)
-        self.slot[PID], status = 0, self.process.wait()
+        self.slot[PID] = 0
+        status = self.process.wait()
         return f"exited with status {status}" if status >= 0 else f"got signal {-status} ({signal.strsignal(-status)})"
 
     def close(self, grace_seconds: float) -> None:
         with self._send_lock:
             self.connection.close()
         self.kill(grace_seconds)
+
+
+class Ending(enum.Enum):
+    """How a child's work on a list has ended."""
+
+    REPORTED = enum.auto()
+    OVERDUE = enum.auto()  # a time limit has passed, so the child is killed
+    DIED = enum.auto()
+
+
+class ListReport(NamedTuple):
+    is_large: bool  # the child uses more than --max-memory
+    seconds: float
+
+
+class JobList:
+    """The jobs that a child gets at once, and what it has reported about them."""
+
+    def __init__(self, child: Child, jobs: deque[Job]) -> None:
+        self.child = child
+        self.unsettled = jobs
+        self.by_serial = {job._serial: job for job in jobs}
+        self.outcomes: dict[Job, Outcome] = {}  # those that are more than a plain acknowledgement
+        self.report: ListReport | None = None  # the child's last message
+        self.begin = time.monotonic()
+        self.deadline = self.begin + AHEAD_SECONDS  # for the start of any job but the first
+        self.done = 0
+
+    def send(self) -> None:
+        self.child.slot[RUNNING] = 0
+        self.child.send((self.deadline, [(job._serial, job.queue, job._message) for job in self.unsettled]))
+
+    def read(self, seconds: float) -> Any:
+        """Records the child's next message and returns it, if one arrives in time."""
+        message = self.child.receive(seconds)
+        match message:
+            case ("end", is_large, own_seconds):
+                self.report = ListReport(is_large, own_seconds)
+            case ("progress", serial, progress) if job := self.by_serial.get(serial):
+                job._progress = progress
+            case ("outcome", serial, outcome, result, follow_up) if job := self.by_serial.get(serial):
+                self.outcomes[job] = outcome
+                job._result = result
+                job._follow_up = follow_up
+        return message
+
+    def read_outcomes(self, is_over: bool) -> None:
+        """Reads at least the messages about the jobs that have finished."""
+        while not self.report and (message := self.read(0)):
+            if not is_over and message[:2] == ("progress", self.child.slot[RUNNING]):
+                break  # the outcomes of the earlier jobs came before it
+
+    def take_finished(self) -> Job:
+        job = self.unsettled.popleft()
+        job._began = self.child.times[self.done]
+        job._ended = self.child.times[self.done + 1]
+        self.done += 1
+        self.child.jobs_done += 1
+        return job
 
 
 class Supervisor(LeaseHolder):
@@ -113,20 +180,26 @@ class Supervisor(LeaseHolder):
         concurrency: int,
     ) -> None:
         super().__init__(processes * concurrency, lease, prefetch, stop_timeout)
-        self._settings, self._max_jobs = (target, queues, max_memory, concurrency), max_jobs or sys.maxsize
-        self._processes, self._slots_per_child = processes, concurrency
+        self._settings = (target, queues, max_memory, concurrency)
+        self._max_jobs = max_jobs or sys.maxsize
+        self._processes = processes
+        self._slots_per_child = concurrency
         self._board = Board.create(processes * concurrency)
         self._has_jobs = threading.Condition(self._lock)
         self._policies: dict[str, Policy] = {}
-        self._is_loaded = self._has_outbox = False
+        self._is_loaded = False
+        self._has_outbox = False
         self._outbox_problem = LOADING
 
     def run(self, health: Health, logs_jobs: bool, supervise_forwarder: Callable[..., None]) -> int:
         """Returns the exit status. `supervise_forwarder` runs in a thread if the app has an outbox."""
-        self._health, self._is_watched, self._logs_jobs = health, health.is_watched, logs_jobs
+        self._health = health
+        self._is_watched = health.is_watched
+        self._logs_jobs = logs_jobs
 
         def hurry(*_: object) -> None:
-            self._stop_seconds, self._stop_deadline = 0, min(self._stop_deadline, time.monotonic())
+            self._stop_seconds = 0
+            self._stop_deadline = min(self._stop_deadline, time.monotonic())
 
         if os.getpid() == 1:
             self._spawn(reap_orphans)
@@ -145,13 +218,17 @@ class Supervisor(LeaseHolder):
             for thread in threads:
                 self._beat()
                 thread.join()
-        return 1 if self._error else 3 if self._interrupted else 0
+        if self._error:
+            return 1
+        return 3 if self._interrupted else 0
 
     def _count_running(self) -> int:
         return sum(slot[RUNNING] > 0 for slot in self._board.slots if slot[PID])
 
     def _beat(self) -> None:
-        problem = STOPPING if self._stopping.is_set() else self._outage if self._is_loaded else LOADING
+        problem = self._outage if self._is_loaded else LOADING
+        if self._stopping.is_set():
+            problem = STOPPING
         if not problem and self._has_outbox and self._outbox_problem:
             problem = f"The outbox is not forwarded: {self._outbox_problem}"
         counts = f"{self._count_running()} running, {self._ends['succeeded']} succeeded, {self._ends['failed']} failed"
@@ -172,17 +249,23 @@ class Supervisor(LeaseHolder):
         return min(attempts, SPARE_ATTEMPTS + 1) <= job.attempt <= attempts
 
     def _serve(self, index: int) -> None:
-        failures, most = 0, 1
+        failures = 0
+        most = 1
         while not self._stopping.is_set():
-            child, grace_seconds = Child(self._board, index), 0.0
+            child = Child(self._board, index)
+            grace_seconds = 0.0
             try:
-                if (problem := self._load(child)) and not self._stopping.wait(0.1):  # a stop signal may have ended it
-                    if (failures := failures + 1) == most:
+                problem = self._load(child)
+                if problem and not self._stopping.wait(0.1):  # a stop signal may have ended it
+                    failures += 1
+                    if failures == most:
                         raise Error(f"Cannot load {self._settings[0]}: {problem}")
                     log.error("Cannot load %s, and will try again: %s", self._settings[0], problem)
                     self._stopping.wait(failures)
                 elif not self._stopping.is_set():
-                    failures, most, grace_seconds = 0, LOAD_TRIES, EXIT_SECONDS
+                    failures = 0
+                    most = LOAD_TRIES
+                    grace_seconds = EXIT_SECONDS
                     self._work(child)
             finally:
                 child.close(max(0, min(grace_seconds, self._stop_deadline - time.monotonic())))
@@ -231,7 +314,8 @@ class Supervisor(LeaseHolder):
                 for _ in range(max(1, min(fitting, share, LIST_MAX, self._max_jobs - child.jobs_done))):
                     if jobs and self._waiting[0]._message.get("confirm"):  # only the first of a list starts at once
                         break
-                    if (job := self._waiting.popleft()).lost or job._is_cancelled:
+                    job = self._waiting.popleft()
+                    if job.lost or job._is_cancelled:
                         self._settle(job, RELEASE)
                     else:
                         jobs.append(job)
@@ -247,92 +331,96 @@ class Supervisor(LeaseHolder):
                 self._running -= 1
                 self._settle(jobs[0], RELEASE)
             return True
-        begin, done_before = time.monotonic(), child.jobs_done
-        deadline, by_serial = begin + AHEAD_SECONDS, {job._serial: job for job in jobs}
-        outcomes: dict[Job, Outcome] = {}
-        running: Job | None = None
-        is_killed, end = False, None
-        child.slot[RUNNING] = 0
-        child.send((deadline, [(job._serial, job.queue, job._message) for job in jobs]))
-
-        def read(seconds: float) -> Any:
-            if not (message := child.receive(seconds)) or message[0] == "end":
-                return message
-            if job := by_serial.get(message[1]):
-                if message[0] == "progress":
-                    job._progress = message[2]
-                else:
-                    outcomes[job], job._result, job._follow_up = message[2:]
-            return message
-
-        def collect(is_over: bool) -> Job | None:
-            """Settles the finished jobs, takes back those that will not start, and returns the one that runs."""
-            nonlocal end
-            position = child.slot[RUNNING]
-            last = by_serial.get(abs(position))
-            while not end and (message := read(0)):
-                if message[0] == "end":
-                    end = message
-                elif not is_over and message[:2] == ("progress", child.slot[RUNNING]):
-                    break  # the outcomes of the earlier jobs came before it
-            with self._lock:
-                count = len(jobs)
-                while last in jobs and (jobs[0] is not last or position < 0 or last in outcomes):
-                    job, n = jobs.popleft(), child.jobs_done - done_before
-                    job._began, job._ended = child.times[n], child.times[n + 1]
-                    self._settle(job, outcomes.get(job, ACK))
-                    child.jobs_done += 1
-                    if job is last:
-                        break
-                is_running = bool(jobs) and jobs[0] is last
-                while len(jobs) > (is_running or not (is_over or position)):
-                    self._waiting.appendleft(jobs.pop())
-                self._running -= count - len(jobs)
-                self._advance()
-                if self._room() > 0:
-                    self._has_room.notify_all()
-            return last if is_running else None
-
-        next_look, idle_since = deadline, begin
-        while not end and child.is_alive():
-            if (message := read(max(0, next_look - time.monotonic()))) and message[0] == "end":
-                end = message
-            elif (now := time.monotonic()) > next_look:
-                next_look = now + 0.1
-                if (job := collect(False)) and job is not running:
-                    job._since = now
-                running = job
-                if job:
-                    child.slot[LOST], idle_since = job._serial if job.lost else 0, now
-                    child.slot[STOP] = job._serial if job.cancelled else 0
-                    is_overdue = self._is_overdue(job, now) or now > job._stop_time + GRACE_SECONDS
-                else:
-                    is_overdue = now > idle_since + IDLE_SECONDS
-                if is_killed := not end and (is_overdue or now > self._stop_deadline):
-                    child.process.send_signal(signal.SIGQUIT)
-                    time.sleep(0.05)
-                    break
-        how = "" if end else child.kill(0 if is_killed else 1)
-        if end and RELEASE in outcomes.values() and has_programs(child.process.pid):
+        job_list = JobList(child, jobs)
+        job_list.send()
+        ending = self._follow(job_list)
+        how = ""
+        if ending is not Ending.REPORTED:
+            how = child.kill(1 if ending is Ending.DIED else 0)
+        elif RELEASE in job_list.outcomes.values() and has_programs(child.process.pid):
             child.kill()  # a cancelled job has stopped, but the programs that it started may not have
-        if job := collect(True):
-            self._policy_of(job)
-            job._began, job._ended = child.times[child.jobs_done - done_before], time.monotonic()
-            if job.cancelled:
-                outcome = RELEASE
-            elif time.monotonic() > self._stop_deadline:
-                outcome = self._interrupt(job)
-            else:
-                outcome = self._timed_out(job) if is_killed else job._outcome(WorkerDied(how, child))
+
+        if job := self._collect(job_list, is_over=True):
+            outcome = self._unfinished(job_list, job, ending, how)
         elif how and not self._stopping.is_set():
             log.warning("A process %s between two jobs, and is replaced", how)
+        report = job_list.report
         with self._lock:
             if job:
                 self._running -= 1
                 self._settle(job, outcome)
             # The child's own time leaves out the switch of processes, which would keep lists short on a busy machine.
-            self._ran(max(1, child.jobs_done - done_before), end[2] if end else time.monotonic() - begin)
+            seconds = report.seconds if report else time.monotonic() - job_list.begin
+            self._ran(max(1, job_list.done), seconds)
             self._has_room.notify_all()
-        if end and end[1]:
+        if report and report.is_large:
             log.info("Process %d uses more than --max-memory, and is replaced", child.process.pid)
-        return bool(end and not end[1] and child.slot[PID])
+            return False
+        return bool(report and child.slot[PID])
+
+    def _follow(self, job_list: JobList) -> Ending:
+        """Waits for the end of a list. Meanwhile it settles the finished jobs, and enforces the time limits."""
+        child = job_list.child
+        running: Job | None = None
+        next_look = job_list.deadline
+        idle_since = job_list.begin
+        while not job_list.report and child.is_alive():
+            job_list.read(max(0, next_look - time.monotonic()))
+            now = time.monotonic()
+            if job_list.report or now <= next_look:
+                continue
+            next_look = now + 0.1
+            job = self._collect(job_list, is_over=False)
+            if job and job is not running:
+                job._since = now
+            running = job
+            if job:
+                idle_since = now
+                child.slot[LOST] = job._serial if job.lost else 0
+                child.slot[STOP] = job._serial if job.cancelled else 0
+                is_overdue = self._is_overdue(job, now) or now > job._stop_time + GRACE_SECONDS
+            else:
+                is_overdue = now > idle_since + IDLE_SECONDS
+            if not job_list.report and (is_overdue or now > self._stop_deadline):
+                child.process.send_signal(signal.SIGQUIT)
+                time.sleep(0.05)  # for the child to log its stacks
+                return Ending.OVERDUE
+        return Ending.REPORTED if job_list.report else Ending.DIED
+
+    def _collect(self, job_list: JobList, is_over: bool) -> Job | None:
+        """Settles the finished jobs, takes back those that will not start, and returns the one that runs."""
+        jobs = job_list.unsettled
+        position = job_list.child.slot[RUNNING]
+        last = job_list.by_serial.get(abs(position))  # the last job that has started
+        job_list.read_outcomes(is_over)
+        has_last_finished = position < 0 or last in job_list.outcomes
+        with self._lock:
+            count = len(jobs)
+            while last in jobs and (jobs[0] is not last or has_last_finished):
+                job = job_list.take_finished()
+                self._settle(job, job_list.outcomes.get(job, ACK))
+                if job is last:
+                    break
+            is_running = bool(jobs) and jobs[0] is last
+            will_start = not position and not is_over  # the child starts the first job even after the deadline
+            kept = 1 if is_running or will_start else 0
+            while len(jobs) > kept:
+                self._waiting.appendleft(jobs.pop())
+            self._running -= count - len(jobs)
+            self._advance()
+            if self._room() > 0:
+                self._has_room.notify_all()
+        return last if is_running else None
+
+    def _unfinished(self, job_list: JobList, job: Job, ending: Ending, how: str) -> Outcome:
+        """Returns the outcome of the job that a child was running when it ended."""
+        self._policy_of(job)
+        job._began = job_list.child.times[job_list.done]
+        job._ended = time.monotonic()
+        if job.cancelled:
+            return RELEASE
+        if time.monotonic() > self._stop_deadline:
+            return self._interrupt(job)
+        if ending is Ending.OVERDUE:
+            return self._timed_out(job)
+        return job._outcome(WorkerDied(how, job_list.child))

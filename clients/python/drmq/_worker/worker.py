@@ -20,7 +20,8 @@ from .._jobs import event_loop, orm
 from .._jobs.generators import check_handler, checked
 from .._jobs.job import RELEASE, Job, Outcome, Policy, current
 from .keeper import RUNNING, Board
-from .leases import LeaseHolder, Source, Workers
+from .leases import LeaseHolder, Workers
+from .source import Source
 
 STALL_SECONDS = 1800.0  # how long a handler without a time limit may hold the GIL
 
@@ -49,7 +50,9 @@ class Worker(LeaseHolder):
             raise TypeError("The handler must be a function")
         check_handler(handler)
         super().__init__(concurrency, lease, prefetch, stop_timeout)
-        self._find_source, self._handler, self._policy = source, handler, policy
+        self._find_source = source
+        self._handler = handler
+        self._policy = policy
         self._is_async = any(map(inspect.iscoroutinefunction, (handler, type(handler).__call__)))
         self._started: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -103,7 +106,9 @@ class Worker(LeaseHolder):
 
     def _supervise(self) -> None:
         try:
-            self._source, self._board, self._pid = self._find_source(), Board.create(self._concurrency), os.getpid()
+            self._source = self._find_source()
+            self._board = Board.create(self._concurrency)
+            self._pid = os.getpid()
             if self._pid == 1:  # unlike drmq-tasks, it cannot tell orphans from the application's own children
                 log.warning("As process 1, this worker keeps a zombie for each program that a job leaves. Use --init")
             self._free_slots = self._board.slots.copy()
@@ -126,7 +131,9 @@ class Worker(LeaseHolder):
                 continue
             self._running += 1
             self._slots[job] = slot = self._free_slots.pop()
-            slot[RUNNING], job._policy, job._since = job._serial, self._policy, math.inf
+            slot[RUNNING] = job._serial
+            job._policy = self._policy
+            job._since = math.inf
             job._url_of = self._url_of
             if self._loop and self._is_async:
                 self._loop.call_soon_threadsafe(self._start_task, job)
@@ -197,11 +204,13 @@ class Worker(LeaseHolder):
         with self._lock:
             if job._is_finished:
                 return False
-            job._is_finished, slot = True, self._slots.pop(job)
+            job._is_finished = True
+            slot = self._slots.pop(job)
             slot[RUNNING] = 0
             self._free_slots.append(slot)
             self._running -= 1
-            job._began, job._ended = job._since if job._since < math.inf else 0, time.monotonic()
+            job._began = job._since if job._since < math.inf else 0
+            job._ended = time.monotonic()
             self._ran(1, job._ended - job._since)
             self._settle(job, outcome)
             self._dispatch()

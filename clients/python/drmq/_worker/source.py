@@ -1,0 +1,29 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What a worker needs of its queue or its app."""
+
+import threading
+from typing import NamedTuple, Protocol
+
+from .._base.gateway import Gateway
+from .._base.values import Limits
+from .._jobs.job import Job
+from .letters import Callbacks
+
+
+class Source(NamedTuple):
+    """The queues of a worker, each with the attempts that it sets for the group."""
+
+    gateway: Gateway
+    group: str
+    attempts: dict[str, int | None]
+    limits: dict[str, Limits]
+    task_attempts: int | None = None  # the fewest that any of their tasks has; None: the jobs are not tasks
+    callbacks: Callbacks | None = None  # for on_dead
+
+
+class ScheduleOwner(Protocol):
+    """What a worker needs of the schedules of its app."""
+
+    def maintain(self, source: Source, stopping: threading.Event, had_outage: threading.Event) -> None: ...
+
+    def check_owners(self, jobs: list[Job], known: set[str]) -> None: ...
