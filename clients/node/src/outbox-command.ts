@@ -69,7 +69,7 @@ async function changeRows(database: Database, { verb, rows }: OutboxOrder): Prom
   return 0;
 }
 
-/** Reports what a migration waits for, like clients/python/drmq/_outbox_waits.py. */
+/** Reports what a migration waits for, like clients/python/drmq/_outbox/waits.py. */
 async function reportWaits(pool: OutboxPool, signal: AbortSignal): Promise<void> {
   for (let ms = 2000; ; ms = 30_000) {
     await sleep(ms, undefined, { signal });

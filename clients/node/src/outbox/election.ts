@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Decides which forwarder polls for which queue, by the rules in clients/python/drmq/_election.py.
+// Decides which forwarder polls for which queue, by the rules in clients/python/drmq/_outbox/election.py.
 import { randomUUID } from "node:crypto";
 import { type Database, NOW, type Raw, UNSYNCED, raw } from "./table.js";
 

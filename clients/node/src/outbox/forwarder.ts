@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Moves the rows of the outbox to their queues, by the numbered rules in clients/python/drmq/_forwarder.py.
+// Moves the rows of the outbox to their queues, by the numbered rules in clients/python/drmq/_outbox/forwarder.py.
 import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { GatewayError } from "../base/errors.js";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The schema of the outbox, and the connection of a forwarder. clients/python/drmq/_outbox_table.py has the same SQL,
+// The schema of the outbox, and the connection of a forwarder. clients/python/drmq/_outbox/table.py has the same SQL,
 // and its reasons.
 import type { Connection } from "./outbox.js";
 

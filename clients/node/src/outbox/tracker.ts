@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Remembers where the rows of an outbox can be, by the numbered rules in clients/python/drmq/_outbox_tracker.py.
+// Remembers where the rows of an outbox can be, by the numbered rules in clients/python/drmq/_outbox/tracker.py.
 import { VERSION } from "./outbox.js";
 import { BY_INDEX, type Database, type Raw, raw } from "./table.js";
 

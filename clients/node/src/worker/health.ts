@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reports the state of drmq-tasks-node to systemd and to HTTP probes. _health.py does the same for Python.
+// Reports the state of drmq-tasks-node to systemd and to HTTP probes. _worker/health.py does the same for Python.
 //
 // A worker is alive while its event loop runs, however long its jobs take and wherever its broker is.
 import { execFile } from "node:child_process";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Sends the onDead callbacks of a queue. _letters.py does the same for Python.
+// Sends the onDead callbacks of a queue. _worker/letters.py does the same for Python.
 //
 // The workers' group also reads its dead-letter topic, and chains a callback with the acknowledgement of each letter.
 // This needs no code of the App, so it runs in the process that holds the leases, however busy the handlers are.
