@@ -43,5 +43,5 @@ has_copied() { [ "$(on standby all_of orders | xargs)" = "$1" ]; }
         run ! systemctl start "$unit"
         has_property "$unit" ActiveState failed
         has_property "$unit" ExecMainStatus 2
-        logged "$unit" 'primary.conf:7'
+        logged "$unit" 'primary.conf:8'
 }
