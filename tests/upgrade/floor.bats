@@ -177,7 +177,7 @@ has_full_disk() {
 
         rm ../data/filler
         drmq-send numbers accepted
-        is_at_level "$current_level"
+        wait_until is_at_level "$current_level"
 }
 
 @test "a single node with a full disk serves its data, and accepts writes when there is room" {

@@ -56,7 +56,12 @@ version_of() { sed -n 's/^VERSION := //p' "$1/Makefile"; } # TREE
 current_level=$(highest_level "$upgrade_tests/../..")
 
 # is_at_level LEVEL: the cluster has logged that level.
-is_at_level() { drmqctl nodes --json | jq -es "length > 0 and all(.feature_level == $1)" >/dev/null; }
+is_at_level() {
+        local data
+
+        data=$(drmqctl status --json | jq -r .data_dir)
+        [ "$(drmqctl log dump "$data" --shard 0 --json | jq -r '.what[]?' | grep '^feature level' | tail -n 1)" = "feature level $1" ]
+}
 
 # use_node NAME: the tools talk to this daemon from now on.
 use_node() {
