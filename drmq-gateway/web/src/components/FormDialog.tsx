@@ -20,6 +20,7 @@ interface Props {
 /** A modal form or confirmation. The browser keeps the focus inside it, and Escape closes it. */
 export function FormDialog({ title, action, confirmName, isDisabled, onSubmit, onClose, children }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
+  const confirmation = useRef<HTMLInputElement>(null);
   const initial = useRef(new FormData());
   const titleId = useId();
   const [typed, setTyped] = useState("");
@@ -28,6 +29,8 @@ export function FormDialog({ title, action, confirmName, isDisabled, onSubmit, o
 
   useEffect(() => {
     dialog.current?.showModal();
+    // A checkbox is optional, but the name must be typed.
+    if (document.activeElement?.matches("[type=checkbox]")) confirmation.current?.focus();
     initial.current = new FormData(dialog.current?.querySelector("form") ?? undefined);
   }, []);
 
@@ -51,7 +54,7 @@ export function FormDialog({ title, action, confirmName, isDisabled, onSubmit, o
         {children}
         {confirmName !== undefined && (
           <Field label={`Type "${confirmName}" to confirm`}>
-            <input value={typed} autoComplete="off" onChange={(e) => setTyped(e.target.value)} />
+            <input ref={confirmation} value={typed} autoComplete="off" onChange={(e) => setTyped(e.target.value)} />
           </Field>
         )}
         <Notice>{error}</Notice>
