@@ -587,9 +587,9 @@ n_stuck_is() { [ "$(is_stuck "$2" | wc -l)" = "$1" ]; } # NUMBER PROBLEM
         own_node
         TCP=$(cat "$(drmqd_dir "$topic")/address")
         add_user narrow
-        drmqctl acl allow narrow all --topic "$topic" --topic "drmq-*.$topic" --topic "drmq-steps.$topic" --group '*'
+        drmqctl acl allow narrow all --topic "$topic" --topic "drmq-results.*$topic" --topic "drmq-steps.$topic" --group '*'
         as narrow drmq-mirror --from "drmq://$source" --topics "$topic" --groups '*' --promote
-        drmqctl acl revoke narrow all --topic "drmq-*.$topic" --topic "drmq-steps.$topic"
+        drmqctl acl revoke narrow all --topic "drmq-results.*$topic" --topic "drmq-steps.$topic"
         receive
         succeed A
         wait_until is_stuck "its storer narrow may not write to topic $next"
