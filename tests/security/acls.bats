@@ -169,13 +169,13 @@ call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u 
 
 @test "the mark on the letters of a deleted topic is read from a fixture, and apply keeps it" {
         local TCP
-        node=golden
-        mkdir "$(drmqd_dir golden)"
-        tar -C "$(drmqd_dir golden)" -xzf "$BATS_TEST_DIRNAME/../golden/orphaned-letters/stopped.tar.gz"
-        start_drmqd_as golden
-        TCP=$(cat "$(drmqd_dir golden)/address")
+        node=marked
+        mkdir "$(drmqd_dir marked)"
+        tar -C "$(drmqd_dir marked)" -xzf "$BATS_TEST_DIRNAME/../golden/orphaned-letters/stopped.tar.gz"
+        start_drmqd_as marked
+        TCP=$(cat "$(drmqd_dir marked)/address")
         echo 'the secret of heir' >"$(password_file heir)"
-        drmqctl -b "unix:$(drmqd_dir golden)/socket" apply - <<<$'[topic dlq.g.pay]\nretention = 9000d' --yes
+        drmqctl -b "unix:$(drmqd_dir marked)/socket" apply - <<<$'[topic dlq.g.pay]\nretention = 9000d' --yes
         denied heir 'needs a rule of its own.*destroys the letters' drmq-recv dlq.g.pay -e
 }
 
