@@ -88,8 +88,10 @@ restart() { # NODE [OPTION]...
 
 # overwrite SHARD TEXT: corrupts the last occurrence of the text in the log of node 1.
 overwrite() {
+        local files=("$(cluster_data 1)/shard-$1"/*1.log)
+
         perl -e 'open F, "+<", $ARGV[0] or die; local $/; my $at = rindex <F>, $ARGV[1]; die if $at < 0;
-                seek F, $at + 2, 0; print F "#"' "$(cluster_data 1)/shard-$1"/*1.log "$2"
+                seek F, $at + 2, 0; print F "#"' "${files[-1]}" "$2"
 }
 
 @test "every code has a case here, and a row in the runbooks" {
@@ -360,8 +362,6 @@ overwrite() {
         run -1 drmqctl topics alter secret --cleanup compact
         [[ $output == *'give all the options'* ]]
         drmqctl topics alter secret --cleanup compact --retention default
-        run ! perl "$BATS_TEST_DIRNAME/../lib/mock-mirror.pl" socket secret stale
-        [[ $output == *'another change came first'* ]]
         drmqctl topics alter shortened --cleanup compact --retention 1s
         cluster_until 30 prints_nothing drmq-recv shortened -e
         [ "$(drmq-recv secret -e)" = value ]

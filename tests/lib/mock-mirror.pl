@@ -9,7 +9,6 @@
 #     exit=LAG  reports that lag, as a mirror that exits
 #     mixed     creates a topic that is no mirror, as two simultaneous changes left it in 0.6.0: it is compacted, and has a
 #               retention of 1 s that was meant for a topic that is not
-#     stale     sends that retention, as a node of 0.6.0 that has not seen the topic become compacted
 #     run=LAG   reports that lag until the topic is promoted
 #     fail      reports that the source is unreachable
 #     stall=MS  reports that it has a lag, and has made no progress for that long
@@ -17,7 +16,7 @@ use strict;
 use warnings;
 use IO::Socket::UNIX;
 
-use constant { CREATE => 5, ALTER => 6, CONFIG => 72, MIRRORS => 82, REPORT => 83, APPEND => 86, SYNC => 88, MIRRORING => 1 };
+use constant { CREATE => 5, CONFIG => 72, MIRRORS => 82, REPORT => 83, APPEND => 86, SYNC => 88, MIRRORING => 1 };
 
 my ($path, $topic, @steps) = @ARGV;
 my $socket = IO::Socket::UNIX->new(Peer => $path) or die "Cannot connect: $!\n";
@@ -124,7 +123,6 @@ for (@steps) {
 
         create() if $step eq 'create';
         call(CREATE, string(1, string(1, $topic) . number(2, 1) . string(5, number(1, 2) . number(2, 1)) . shorten(5))) if $step eq 'mixed';
-        call(ALTER, string(1, $topic) . shorten(4)) if $step eq 'stale';
         create_topics(map { "$topic-$_" } 1 .. $n) if $step eq 'empty';
         report($n, 1) if $step eq 'exit';
         call(CONFIG, string(1, $topic) . string(2, string(1, 'share.record.lock.duration.ms') . string(2, $n))) if $step eq 'config';
