@@ -16,8 +16,9 @@ teardown_file() { stop_drmqd; }
 setup() { cd "$BATS_TEST_TMPDIR" || return; }
 teardown() { [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL; }
 
+# shellcheck disable=SC2120 # as_of passes arguments
 own_daemon() {
-        start_drmqd_as "$topic"
+        start_drmqd_as "$topic" "$@"
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$topic/socket
 }
 jobs_with_ids() { seq "$1" "$2" | jq -c '{dedup_id: ., key: (. % 7 | tostring), value: tostring}'; }
