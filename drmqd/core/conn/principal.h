@@ -135,7 +135,7 @@ unsigned grants_rights(const struct grants *g, enum access_resource resource, co
 /* The rights on a group, as a reader of @topic. They differ from grants_rights() only for the group that
  * sends dead letters back, which anyone may use who may write to their original topic. */
 unsigned grants_group_rights(const struct grants *g, const char *group, const char *topic);
-/* I5. Whether @name is a dead-letter topic whose origin is missing, or was created after it. */
+/* I5. Whether @name is a dead-letter topic whose origin is missing, or that a deletion has marked. */
 bool dead_letters_are_orphaned(const struct state *metadata, const char *name);
 /* The rights that deny ACLs take away. */
 unsigned grants_denied(const struct grants *g, enum acl_resource type, const char *name);
