@@ -124,7 +124,7 @@ END
         cat >shop.mjs <<'END'
 import assert from "node:assert/strict";
 import { App } from "drmq";
-export const app = new App();
+export const app = new App("tasks");
 class Decimal { constructor(text) { this.text = text; } }
 app.registerType("decimal", Decimal, (value) => value.text, (text) => new Decimal(text));
 const check = app.declare("check", { queue: "python", keepResult: "1h" });

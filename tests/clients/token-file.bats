@@ -43,7 +43,7 @@ END
 import { appendFileSync, existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { App } from "drmq";
-export const app = new App();
+export const app = new App("tasks");
 export const hold = app.task("hold", { queue: "node", attempts: 1 }, async (name) => {
   appendFileSync("runs", `node ${name}\n`);
   while (!existsSync("finish")) await sleep(100);

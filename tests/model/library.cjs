@@ -12,7 +12,7 @@ const queues = new Map();
 const cached = (map, key, make) => map.get(key) ?? map.set(key, make()).get(key);
 const optionsOf = (r) => ({ ...r.login, timeout: r.seconds * 1000 });
 const queueOf = (r, name = r.queue) => cached(queues, JSON.stringify([name, optionsOf(r)]), () => new drmq.Queue(name, optionsOf(r)));
-const taskOf = (r, queue = r.queue) => cached(apps, JSON.stringify(optionsOf(r)), () => new drmq.App(optionsOf(r))).declare("job", { queue });
+const taskOf = (r, queue = r.queue) => cached(apps, JSON.stringify(optionsOf(r)), () => new drmq.App("tasks", optionsOf(r))).declare("job", { queue });
 const newJob = ({ until_finished: untilFinished, keep_result: keepResult, max_wait: maxWait, ...rest }) => ({ ...rest, untilFinished, keepResult, maxWait });
 const opaque = { toJSON() { throw new TypeError("It has no JSON"); } };
 
@@ -48,7 +48,7 @@ const operations = {
     };
     const stop = new AbortController();
     const options = { signal: stop.signal, lease: "1h", log() {} };
-    const app = new drmq.App(optionsOf(r));
+    const app = new drmq.App("tasks", optionsOf(r));
     app.task("job", { queue: r.queue, backoff: "1h" }, () => handle(drmq.currentJob()));
     const limits = { concurrency: r.concurrency ?? undefined };
     app.queue(r.queue, limits);
@@ -58,7 +58,7 @@ const operations = {
   },
 
   on_dead(r) {
-    const [stop, app] = [new AbortController(), new drmq.App(optionsOf(r))];
+    const [stop, app] = [new AbortController(), new drmq.App("tasks", optionsOf(r))];
     app.task("job", { queue: r.queue, onDead: app.declare("callback", { queue: r.target }) }, () => {});
     worker = { stop, ended: app.work({ signal: stop.signal, lease: "1h", log() {} }) };
     worker.ended.catch(() => {});

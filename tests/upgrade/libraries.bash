@@ -28,11 +28,24 @@ make_exceptions() {
                 except current "$file" "$(cat "$root/tests/upgrade/python-names.sed")" 'It uses private names, or the backport django-tasks.'
         done
 
+        upgrade_node_programs
+
         # These cases imitate a program older than the release, which need not work.
         leave_out '*' tests/clients/outbox/test_outbox.py a_replacing_row_is_recognized_before_the_feature_level_rises
         leave_out current tests/clients/outbox/test_outbox.py the_golden_replacing_rows_are_held_until_the_cluster_is_upgraded
         leave_out current tests/clients/outbox/test_django.py the_ids_of_earlier_versions_resolve_and_older_clusters_work
         leave_out current tests/clients/workers/test_history.py an_older_gateway_behind_the_same_address_still_gets_the_acknowledgement
+}
+
+# Applies the changelog's upgrade steps for the Node library.
+upgrade_node_programs() {
+        local file
+
+        for file in $(cd "$tree" && grep -rl 'new App(' clients/node/test tests/clients); do
+                except current "$file" 's/new App()/new App({})/g; s/new App({/& ...{ queue: "tasks", idsPerTask: false },/g' \
+                        'An App needs its queue, and keeps the ids that it has sent.'
+        done
+        except current clients/node/test/capture-run.test.mts '\|/needs new App/|d' 'An App is named after its queue.'
 }
 
 leave_out() { except "$1" "$2" "s/^def test_$3(/def left_out_$3(/" "The case $3 imitates an older program."; } # LIBRARIES FILE CASE

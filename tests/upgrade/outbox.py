@@ -26,7 +26,7 @@ echo = app.task(name="echo", queue="shop", keep_result="1h")(lambda value: value
     "shop.mjs": """
 import { App } from "drmq";
 import pg from "pg";
-export const app = new App({ outbox: new pg.Pool() });
+export const app = new App({ queue: "tasks", outbox: new pg.Pool() });
 """,
     "settings.py": """
 SECRET_KEY, USE_TZ, INSTALLED_APPS = "test", True, ["drmq"]

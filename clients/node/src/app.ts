@@ -22,6 +22,10 @@ import { Forwarder } from "./outbox/forwarder.js";
 import { NAME_RULE, type OutboxPool, isQueueName } from "./outbox/outbox.js";
 import { Task } from "./task.js";
 
+const NO_QUEUE =
+  'An App needs a queue of its own, as in new App("shop"). ' +
+  'To keep the jobs of an App that had none, use new App({ queue: "tasks", idsPerTask: false })';
+
 /** @internal */
 export const SERVICE = Symbol.for("drmq.service");
 export const runningJobs = new AsyncLocalStorage<RunningJob>();
@@ -30,18 +34,11 @@ export type Service = Performer & { manifest: Manifest; hooks: ProcessHooks; out
 
 /** The options of `new App()`. */
 export interface AppOptions extends QueueOptions {
-  /** Marks the schedules of its tasks. Each App in a cluster needs its own. */
+  /** Marks the schedules of its tasks. The default is the App's queue. Each App in a cluster needs its own. */
   name?: string;
-  /**
-   * The default queue of its tasks. Each App in a cluster needs its own, or they run each other's jobs. The default is
-   * "tasks".
-   */
-  queue?: string;
   /** Workers serve these queues for all tasks, which select one with `options({ queue })`. */
   queues?: readonly string[];
-  /**
-   * Stores each id as TASK:ID, so that different tasks can use the same one. Pass false to share ids without a warning.
-   */
+  /** By default an id is stored as TASK:ID, so that each task has its own. With false, a queue's tasks share them. */
   idsPerTask?: boolean;
   /** A Pool of pg for the database whose table drmq_outbox the workers forward. */
   outbox?: OutboxPool;
@@ -103,12 +100,12 @@ export function findApp(module: Record<string, Record<string, unknown> | undefin
 export class App {
   readonly #client: Client;
   readonly #queue: string;
-  #idsPerTask?: boolean;
+  readonly #idsPerTask: boolean;
   readonly #outbox?: OutboxPool;
   readonly #codec = new Codec();
-  readonly #onDead = new OnDead(this.#codec);
+  readonly #onDead: OnDead;
   readonly #tasks = new Map<string, { queue: string; handler: TaskHandler; run: TaskHandler; policy: Policy }>();
-  readonly #queues = new Map<string, Set<string>>(); // with the names of their tasks, also of the declared ones
+  readonly #queues = new Set<string>(); // also those of the declared tasks
   readonly #sharedQueues: readonly string[];
   readonly #schedules: Schedules;
   readonly #processHooks = new ProcessHooks();
@@ -118,7 +115,15 @@ export class App {
   readonly #before: ((job: TaskJob) => unknown)[] = [];
   readonly #after: ((job: TaskJob, error: unknown) => unknown)[] = [];
 
-  constructor({ idsPerTask, outbox, name, queue = "tasks", queues = [], ...options }: AppOptions = {}) {
+  /** `queue` is the default queue of its tasks. Each App in a cluster needs its own, or they run each other's jobs. */
+  constructor(queue: string, options?: AppOptions);
+  constructor(options: AppOptions & { queue: string });
+  constructor(first?: string | AppOptions, second: AppOptions = {}) {
+    const isPositional = typeof first === "string";
+    if (isPositional && "queue" in second) throw new TypeError("Pass the App's queue only as the first argument");
+    const given: AppOptions & { queue?: string } = isPositional ? { ...second, queue: first } : { ...first };
+    const { idsPerTask = true, outbox, name, queue, queues = [], ...options } = given;
+    if (queue === undefined) throw new TypeError(NO_QUEUE);
     if (outbox !== undefined && !("idleCount" in Object(outbox))) throw new TypeError("outbox must be a Pool of pg");
     if (!Array.isArray(queues) || !queues.every((queue) => typeof queue === "string" && isQueueName(queue))) {
       throw new TypeError("queues must be a list of names of queues");
@@ -126,9 +131,10 @@ export class App {
     if (typeof queue !== "string" || !isQueueName(queue)) throw new TypeError(`${NAME_RULE}, unlike ${encode(queue)}`);
     this.#queue = queue;
     this.#sharedQueues = [...queues];
-    this.#schedules = newSchedules(name, options.group);
+    this.#schedules = newSchedules(name, queue, options.group);
     this.#outbox = outbox;
     this.#idsPerTask = idsPerTask;
+    this.#onDead = new OnDead(this.#codec, this.#prefixOf);
     this.#client = new Client(options, true);
   }
 
@@ -185,9 +191,7 @@ export class App {
   ): Task<Args, Result> {
     if (typeof name !== "string" || !name) throw new TypeError("A task needs a name");
     this.#client.message({ ...options, data: null }); // so that a wrong option fails now
-    for (const one of this.#queuesOf(queue)) {
-      this.#queues.set(one, (this.#queues.get(one) ?? new Set<string>()).add(name));
-    }
+    for (const one of this.#queuesOf(queue)) this.#queues.add(one);
     const performer = () => (this.#tasks.has(name) ? this.#performer : undefined);
     return new Task(
       {
@@ -198,8 +202,7 @@ export class App {
         codec: this.#codec,
         hooks: this.#beforeSend,
         running: currentJob as () => RunningJob,
-        idsPerTask: !!this.#idsPerTask,
-        onId: this.#onId,
+        idPrefix: this.#prefixOf(name),
         call: this.#call,
       },
       name,
@@ -262,7 +265,7 @@ export class App {
 
   /** Returns the oldest dead letters that have been neither retried nor deleted. The default limit is 100. */
   failed(queue: string = this.#queue, options: { limit?: number } = {}): Promise<FailedJob[]> {
-    return failed(this.#client, queue, options);
+    return failed(this.#client, queue, options, this.#prefixOf);
   }
 
   /** Returns true if a gateway accepts the token and can serve requests. Otherwise it throws GatewayError. */
@@ -346,16 +349,7 @@ export class App {
     };
   }
 
-  readonly #onId = (queue: string): void => {
-    const [first, second] = this.#queues.get(queue) ?? [];
-    if (this.#idsPerTask !== undefined || second === undefined) return;
-    this.#idsPerTask = false;
-    process.emitWarning(
-      `The tasks of queue ${queue}, such as ${first} and ${second}, ` +
-        "share their ids, so a job is dropped if another task has used its id. " +
-        "To keep them apart, use new App({ idsPerTask: true }). To share them without this warning, pass false",
-    );
-  };
+  readonly #prefixOf = (task: string): string => (this.#idsPerTask ? `${task}:` : "");
 
   readonly #call = async (name: string, args: unknown[], data: () => object, isKept: boolean): Promise<unknown> => {
     const task = this.#tasks.get(name);
@@ -417,11 +411,10 @@ export class App {
     ) {
       throw new PermanentFailure('The job is not of the form {"task": NAME, "args": [...]}');
     }
-    const start = (key: string, text: string) =>
-      runStarter(this.#client, job.queue, new Set(this.#queues.keys()), key, text);
+    const start = (key: string, text: string) => runStarter(this.#client, job.queue, this.#queues, key, text);
     const task = name === STARTER ? { run: start as TaskHandler, policy: DEFAULT_POLICY } : this.#tasks.get(name);
     if (!task) throw new UnknownTask(`This worker has no task ${JSON.stringify(name)}`);
-    Object.assign(job, { task: name, policy: task.policy });
+    Object.assign(job, { task: name, policy: task.policy, idPrefix: this.#prefixOf(name) });
     if ((job.message.attempt ?? 0) > (task.policy.attempts ?? Infinity)) {
       throw new PermanentFailure("The job has no attempts left, because its last worker has died");
     }

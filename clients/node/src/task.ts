@@ -32,8 +32,7 @@ type Owner = {
   codec: Codec;
   hooks: ((headers: Headers, task: string) => void)[];
   running: () => RunningJob;
-  idsPerTask: boolean;
-  onId: (queue: string) => void;
+  idPrefix: string;
   queues: string[];
   performer: () => Performer | undefined;
   call: (name: string, args: unknown[], data: () => object, isKept: boolean) => Promise<unknown>;
@@ -97,7 +96,7 @@ export class Task<Args extends unknown[], Result> {
     const { queue = this.queue, ...options } = given;
     if (!this.#owner.queues.includes(queue)) {
       throw new TypeError(
-        `Queue ${encode(queue)} is not declared for task ${this.name}. Add it to new App({ queues })`,
+        `Queue ${encode(queue)} is not declared for task ${this.name}. Add it to new App(QUEUE, { queues })`,
       );
     }
     const headers = { ...this.#options.headers, ...options.headers };
@@ -134,7 +133,9 @@ export class Task<Args extends unknown[], Result> {
     const { connection, untilFinished, replace } = this.#options;
     if (connection !== undefined) {
       if (!outbox) {
-        throw new TypeError("No worker would forward this job. Pass the connection's pool to new App({ outbox })");
+        throw new TypeError(
+          "No worker would forward this job. Pass the connection's pool to new App(QUEUE, { outbox })",
+        );
       }
       const messages = () => calls.map((args) => client.message(this.#job(args, true), undefined, true));
       const ids = await traced(this.name, this.queue, undefined, async () =>
@@ -166,7 +167,7 @@ export class Task<Args extends unknown[], Result> {
     if (other) {
       process.emitWarning(
         `Task ${this.name} was not sent, because task ${other} has used the id "${this.#id}". ` +
-          "To keep them apart, use new App({ idsPerTask: true })",
+          "To keep them apart, remove idsPerTask: false from the App",
       );
     }
     return sent.map((one) => sentJob(client, this.queue, one, this.#decode, one.duplicate ? this.name : undefined));
@@ -194,7 +195,7 @@ export class Task<Args extends unknown[], Result> {
         id: this.#id === undefined ? undefined : `${STARTER}:${this.#id}`,
       } as const;
       const starter = await new Task<string[], string>(
-        { ...this.#owner, idsPerTask: false },
+        { ...this.#owner, idPrefix: "" },
         STARTER,
         this.queue,
         terms,
@@ -237,11 +238,11 @@ export class Task<Args extends unknown[], Result> {
 
   /** Returns the job with this `SentJob.id`, or with the id that it is sent with. It makes no request. */
   job(id: string | number): SentJob<Result> {
-    const name = jobName(id, this.#prefix);
+    const [name, bare] = [jobName(id, this.#owner.idPrefix), jobName(id)];
     return sentJob(
       this.#owner.client,
       this.queue,
-      { id: name },
+      { id: name, formerId: bare === name ? undefined : bare },
       this.#decode,
       isPosition(name) ? undefined : this.name,
     );
@@ -289,14 +290,9 @@ export class Task<Args extends unknown[], Result> {
 
   readonly #decode = (json: unknown) => this.#owner.codec.decode(json);
 
-  get #prefix(): string {
-    return this.#owner.idsPerTask ? `${this.name}:` : "";
-  }
-
   get #id(): string | undefined {
     const id = asId(this.#options.id);
-    if (id !== undefined) this.#owner.onId(this.queue);
-    return this.#prefix && id ? this.#prefix + id : id;
+    return id && this.#owner.idPrefix + id;
   }
 
   #data(first: readonly unknown[]): object {

@@ -9,7 +9,7 @@ import { App, type BatchSummary, PermanentFailure, Retry, currentJob } from "drm
 
 if (existsSync(process.env.BROKEN_IF ?? "")) throw new Error("broken deployment");
 
-export const app = new App();
+export const app = new App("tasks");
 const on = (queue: string, options = {}) => ({ queue, keepResult: "1h", ...options });
 const note = (file: string, line: unknown = process.pid) => appendFileSync(file, `${line}\n`);
 const block = (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { App, type BatchSummary, JobFailed, Queue, Snooze, currentJob } from "drmq";
+import { App, type BatchSummary, DeadJob, JobFailed, Queue, Snooze, currentJob } from "drmq";
 import { startCapture } from "drmq/testing";
 
-const app = new App({ queues: ["bulk"] });
+const app = new App("tasks", { queues: ["bulk"] });
 const note = app.task("note", { keepResult: "1h" }, (value: unknown) => value);
 const day = app.task("day", { attempts: 2 }, async (n: number) => {
   if (n) return new Date(n);
@@ -81,7 +81,7 @@ test("it applies ids, and keeps results", async (t) => {
 });
 
 test("a hook around a job can fail it or snooze it", async (t) => {
-  const [capture, own] = [start(t), new App()];
+  const [capture, own] = [start(t), new App("tasks")];
   const task = own.task("t", () => note.chain(1));
   own.aroundJob(async ({ key }, run) => {
     if (key === "locked") throw new Snooze("1h");
@@ -103,7 +103,7 @@ test("a hook around a job can fail it or snooze it", async (t) => {
 });
 
 test("a running job has a status, and its outcome is discarded if it is cancelled", async (t) => {
-  const [capture, own] = [start(t), new App()];
+  const [capture, own] = [start(t), new App("tasks")];
   const task = own.task("t", { keepResult: "1h" }, async (): Promise<void> => {
     const job = currentJob();
     if (job.attempt === 1) throw new Error("first");
@@ -124,7 +124,7 @@ test("a running job has a status, and its outcome is discarded if it is cancelle
 
 test("a batch and a job in the outbox can be cancelled", async (t) => {
   const capture = start(t);
-  const row = await new App({ outbox: { idleCount: 0 } as never })
+  const row = await new App("tasks", { outbox: { idleCount: 0 } as never })
     .declare("row")
     .options({ connection: {} as never })
     .send();
@@ -142,7 +142,7 @@ test("a batch and a job in the outbox can be cancelled", async (t) => {
 });
 
 test("the App's queue is the default for its tasks", () => {
-  const own = new App({ queue: "shop" });
+  const own = new App("shop");
   assert.deepEqual(
     [own.task("a", () => {}), own.declare("b"), own.declare("c", { queue: "mail" }), note].map((task) => task.queue),
     ["shop", "shop", "mail", "tasks"],
@@ -150,11 +150,36 @@ test("the App's queue is the default for its tasks", () => {
   for (const queue of ["", "a b", 1, null]) assert.throws(() => new App({ queue: queue as never }), /queue's name/);
 });
 
+test("a task gets the id that it was sent with, also as a dead job", async (t) => {
+  const capture = start(t);
+  for (const idsPerTask of [undefined, false]) {
+    const [own, seen] = [new App("shop", { idsPerTask }), [] as unknown[]];
+    capture.jobs.length = 0;
+    const onDead = own.task("dead", (dead: DeadJob) => seen.push(dead.ownId));
+    const poll = own.task("poll", { attempts: 1, onDead }, (left: number): void => {
+      seen.push(currentJob().ownId);
+      if (left === 0) throw new Error("enough");
+      poll.options({ id: currentJob().ownId, replace: true }).chain(left - 1);
+    });
+    await poll.options({ id: "poll:7" }).send(2);
+    await capture.run({ retry: true });
+    await onDead.send(new DeadJob({ task: "poll", ownId: "poll:7" }));
+    await capture.run();
+    assert.deepEqual(seen, Array(5).fill("poll:7"));
+    assert.equal(capture.jobs[2].options.dedup_id, idsPerTask === false ? "poll:7" : "poll:poll:7");
+  }
+});
+
 test("wrong definitions fail at once", () => {
-  assert.throws(() => app.task("a", { cron: "* * * * *" }, () => {}), /needs new App/);
+  for (const options of [undefined, {}, { name: "shop" }]) {
+    assert.throws(() => new App(options as never), /needs a queue.*queue: "tasks", idsPerTask: false/);
+  }
+  assert.throws(() => new App("shop", { queue: "mail" } as never), /only as the first/);
+  assert.throws(() => new App("a.b").task("a", { cron: "* * * * *" }, () => {}), /unlike its queue.*{ name }/);
+  new App("a.b").task("a", () => {});
   assert.throws(() => app.task("a", { noOverlap: true }, () => {}), /either cron/);
   assert.throws(() => app.task("a", { every: "1h", zone: "UTC" }, () => {}), /have a zone/);
-  assert.throws(() => new App({ name: "a.b" }), /1 to 64/);
-  assert.throws(() => new App({ queues: "bulk" as never }), /list of names/);
+  assert.throws(() => new App("tasks", { name: "a.b" }), /1 to 64/);
+  assert.throws(() => new App("tasks", { queues: "bulk" as never }), /list of names/);
   assert.throws(() => note.options({ queue: "bluk" }), /not declared/);
 });

@@ -38,7 +38,7 @@ const WORKING = [
 const compile = (source: string) => (0, eval)(`(${source})`) as (...args: unknown[]) => unknown;
 
 test("a handler that does not finish its work is no success", async (t) => {
-  const [app, stop, workers] = [new App(), new AbortController(), [] as Promise<unknown>[]];
+  const [app, stop, workers] = [new App("tasks"), new AbortController(), [] as Promise<unknown>[]];
   const options = { signal: stop.signal, log() {} };
   const ending = async (job: { status(): Promise<{ state: string }> }) => {
     await until(async () => ["dead", "done", "gone"].includes((await job.status()).state));

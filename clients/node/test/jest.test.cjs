@@ -15,7 +15,7 @@ test("queues and tasks that are made at import use the node of each test", async
   await once(real.listen(0, "127.0.0.1").unref(), "listening");
   const url = (process.env.DRMQ_URL = `http://127.0.0.1:${real.address().port}`);
   const queues = [new Queue("a"), new Queue("b", { url, token: "secret" })];
-  const app = new App({ url });
+  const app = new App("tasks", { url });
   const echo = app.task("echo", { keepResult: "1h" }, (value) => value);
 
   for (let round = 0; round < 2; round++) {

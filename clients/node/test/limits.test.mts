@@ -15,7 +15,7 @@ async function working(work: (signal: AbortSignal) => Promise<void>, body: () =>
 }
 
 test("a soft timeout aborts the signal, and the handler's outcome counts", async () => {
-  const [app, signals] = [new App(), [] as AbortSignal[]];
+  const [app, signals] = [new App("tasks"), [] as AbortSignal[]];
   const options = {
     softTimeout: "100ms",
     attempts: 2,
@@ -51,7 +51,7 @@ test("a soft timeout ends a request of fetch or node:http", async (t) => {
     server.closeAllConnections();
   });
   await once(server, "listening");
-  const [app, url] = [new App({ queue: "requests" }), `http://127.0.0.1:${(server.address() as AddressInfo).port}`];
+  const [app, url] = [new App("requests"), `http://127.0.0.1:${(server.address() as AddressInfo).port}`];
   const task = app.task("get", { softTimeout: "100ms", attempts: 1, keepResult: "1h" }, (isFetch: boolean) => {
     const { signal } = currentJob();
     return isFetch ? fetch(url, { signal }) : once(get(url, { signal }), "response");
@@ -68,7 +68,7 @@ test("a soft timeout ends a request of fetch or node:http", async (t) => {
 });
 
 test("a worker that has seen no outage also notices a missing schedule", async (t) => {
-  const [app, lines, real] = [new App({ name: "shop", queue: "yearly" }), [] as string[], setInterval];
+  const [app, lines, real] = [new App("yearly", { name: "shop" }), [] as string[], setInterval];
   const task = app.task("report", { cron: "0 3 1 1 *" }, () => {});
   t.mock.method(globalThis, "setInterval", (call: () => void, ms: number) => real(call, Math.min(ms, 100)));
   await working(

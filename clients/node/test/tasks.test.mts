@@ -22,15 +22,15 @@ describe("tasks", { concurrency: 4 }, () => {
   it("are found by their ids, and never return the result of another", async (t) => {
     const warnings: string[] = [];
     process.on("warning", ({ message }) => warnings.push(message));
-    for (const idsPerTask of [false, true]) {
-      const app = new App({ idsPerTask });
+    for (const idsPerTask of [false, undefined]) {
+      const app = new App("tasks", { idsPerTask });
       const [charge, ship] = ["charge", "ship"].map((name) =>
         app.task(name, { queue: `ids-${idsPerTask}`, keepResult: "1h" }, () => name),
       );
       work(t, app);
       assert.equal(await (await charge.options({ id: "order-42" }).send()).result(wait), "charge");
       for (const job of [await ship.options({ id: "order-42" }).send(), ship.job("order-42")]) {
-        if (idsPerTask) assert.equal(await job.result(wait), "ship");
+        if (idsPerTask ?? true) assert.equal(await job.result(wait), "ship");
         else await assert.rejects(job.result(wait), /belongs to task charge/);
       }
       const { state, attempts, task, worker, endedAt } = await charge.job("order-42").info();
@@ -41,9 +41,22 @@ describe("tasks", { concurrency: 4 }, () => {
     assert.equal(warnings.filter((text) => text.includes("idsPerTask")).length, 1);
 
     for (const name of ["charge", "mail", "mail"]) {
-      await new App().declare(name, { queue: "replaced-task" }).options({ id: "42", replace: true }).send();
+      await new App("replaced-task", { idsPerTask: false }).declare(name).options({ id: "42", replace: true }).send();
     }
     assert.equal(warnings.filter((text) => text.includes("has replaced another task's job")).length, 1);
+  });
+
+  it("find a job that was stored with a bare id, unless another task has it", async (t) => {
+    await new App("bare", { idsPerTask: false }).declare("charge", keep).options({ id: "7" }).send("old");
+    const app = new App("bare");
+    const [charge, ship] = ["charge", "ship"].map((name) =>
+      app.task(name, keep, (text: string) => `${text} ${currentJob().ownId}`),
+    );
+    work(t, app);
+    assert.equal(await charge.job(7).result(wait), "old 7");
+    await assert.rejects(ship.job(7).cancel(), JobNotFound);
+    await charge.options({ id: "7" }).send("new");
+    assert.equal(await charge.job(7).result(wait), "new 7");
   });
 
   it("wait for a result only as long as they are asked to", async (t) => {
@@ -97,7 +110,7 @@ describe("tasks", { concurrency: 4 }, () => {
   });
 
   it("reject wrong definitions at once", () => {
-    const app = new App();
+    const app = new App("tasks");
     app.task("a", () => {});
     assert.throws(() => app.task("a", () => {}), /already has a task/);
     assert.throws(() => app.task("b", { attempts: 0 }, () => {}), RangeError);
@@ -156,7 +169,7 @@ describe("tasks", { concurrency: 4 }, () => {
   });
 
   it("fail alone if their chained job cannot be stored", async (t) => {
-    const app = new App();
+    const app = new App("tasks");
     const [good, bad] = ["stored", "not a name"].map((queue) => app.declare("next", { queue }));
     const first = app.task("first", { queue: "unstored", attempts: 1, ...keep }, (n: number) =>
       (n === 25 ? bad : good).chain(n),
@@ -211,7 +224,7 @@ describe("tasks", { concurrency: 4 }, () => {
   });
 
   it("run on a schedule", async (t) => {
-    const app = new App();
+    const app = new App("tasks");
     const seen: Date[] = [];
     const task = app.task("tick", { queue: "ticks" }, (since: Date) => seen.push(since));
     await task.schedule("tick", { cron: "0 3 29 2 *" }, new Date(5));
@@ -224,7 +237,7 @@ describe("tasks", { concurrency: 4 }, () => {
   });
 
   it("succeed on a schedule although their result is not JSON", async (t) => {
-    const app = new App();
+    const app = new App("tasks");
     const task = app.task("map", { ...keep, queue: "maps" }, () => new Map());
     await task.schedule("map", { every: "100d" });
     await tool("drmqctl", "schedules run map");
@@ -233,7 +246,7 @@ describe("tasks", { concurrency: 4 }, () => {
   });
 
   it("carry headers, and run between hooks", async (t) => {
-    const app = new App();
+    const app = new App("tasks");
     const seen: string[] = [];
     app.beforeSend((headers, task) => (headers.tenant = `${task}-1`));
     app.beforeJob(({ task, headers }) => {
@@ -257,7 +270,7 @@ describe("tasks", { concurrency: 4 }, () => {
   });
 
   it("can be cancelled singly and as a batch", async (t) => {
-    const [app, started, failed] = [new App(), [] as number[], [] as number[]];
+    const [app, started, failed] = [new App("tasks"), [] as number[], [] as number[]];
     const task = app.task("work", { queue: "cancel", attempts: 1, ...keep }, async (n: number) => {
       started.push(n);
       if (n !== 1) return;

@@ -46,7 +46,7 @@ it("a supervised worker returns each class unchanged, and declares a schedule fr
   writeFileSync(
     "temporal-app.mjs",
     `import { App, currentJob } from "drmq";
-    export const app = new App({ name: "clock", queue: "clock" });
+    export const app = new App("clock");
     const [moment, hour] = ["PT0.01S", "PT1H"].map((text) => Temporal.Duration.from(text));
     app.task("tick", { every: hour, expires: hour, keepResult: hour }, () => {});
     app.task("echo", { backoff: moment, timeout: hour }, (value) => {
@@ -67,7 +67,7 @@ it("a supervised worker returns each class unchanged, and declares a schedule fr
     day.toPlainYearMonth(),
     day.toPlainMonthDay(),
   ];
-  const echo = new App({ queue: "clock" }).declare<[object[]], object[]>("echo", { keepResult: duration("PT1H") });
+  const echo = new App("clock").declare<[object[]], object[]>("echo", { keepResult: duration("PT1H") });
   const result = await (await echo.send(values)).result(wait);
   const describe = (value: object) => [value.constructor, String(value)];
   assert.deepEqual(result.map(describe), values.map(describe));
@@ -77,7 +77,7 @@ it("a supervised worker returns each class unchanged, and declares a schedule fr
 it("a registered type comes before a class of Temporal", async (t) => {
   const capture = startCapture();
   t.after(() => capture.close());
-  const app = new App();
+  const app = new App("tasks");
   app.registerType("moment", Temporal.Instant, String, (text) => Temporal.Instant.from(text));
   await app.declare("own").send(Temporal.Instant.from("2100-01-01T00:00Z"));
   assert.deepEqual(Object(capture.jobs[0].data).args, [{ $type: "moment", value: "2100-01-01T00:00:00Z" }]);

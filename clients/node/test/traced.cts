@@ -25,7 +25,7 @@ const provider = new NodeTracerProvider({
 provider.register();
 const tracer = trace.getTracer("shop");
 
-export const app = new App();
+export const app = new App("tasks");
 const second = app.task("second", { queue: "traced", attempts: 1 }, () => Promise.reject(new Error("second failed")));
 const first = app.task("first", { queue: "traced" }, () => {
   if (currentJob().snoozes === 0) throw new Snooze(0);

@@ -7,7 +7,7 @@ import { App, type BatchSummary, JobExpired, NoResult, Queue, Snooze, currentJob
 import { startCapture } from "drmq/testing";
 import { keep, range, tool, until, wait } from "./support.mjs";
 
-const app = new App();
+const app = new App("tasks");
 const noon = new Date("2100-01-01T12:00Z");
 const echo = app.task("echo", { ...keep, queue: "echo" }, (value: unknown) => (value === "map" ? new Map() : value));
 const sum = app.task("sum", async (summary: BatchSummary, start: number) => {
@@ -51,7 +51,7 @@ it("a capture records what a called task sends", async (t) => {
   assert.equal(await sum.call(capture.batch([2, new Error()]), 1), 103);
   await echo.batch(range(2500));
   assert.deepEqual(capture.jobs.at(-1)?.args, [2499]);
-  await new App({ outbox: { idleCount: 0 } as never })
+  await new App("tasks", { outbox: { idleCount: 0 } as never })
     .declare("row")
     .options({ connection: {} as never })
     .send(noon);
@@ -71,7 +71,7 @@ it("an object that is an id or a key gives its own string, or else its JSON", as
     }
   }
   const queue = new Queue("plain");
-  const perTask = new App({ idsPerTask: true }).declare("t");
+  const perTask = new App("tasks").declare("t");
   const plain = [
     7,
     {},
@@ -107,11 +107,11 @@ it("an object that is an id or a key gives its own string, or else its JSON", as
 
 it("another user declares a schedule that was stored without keepResult", async (t) => {
   const [url, warn] = [process.env.DRMQ_TEST_URL, t.mock.method(process, "emitWarning", () => {})];
-  await new App().declare<[number]>("daily", { queue: "daily" }).schedule("daily", { every: "100d" }, 1);
+  await new App("tasks").declare<[number]>("daily", { queue: "daily" }).schedule("daily", { every: "100d" }, 1);
   await tool("drmqctl", "users add other --no-password");
   await tool("drmqctl", "acl allow other read,write --topic daily");
   const token = (await tool("drmqctl", "tokens create other")).trim();
-  const task = new App({ url, token }).declare<[number]>("daily", { ...keep, queue: "daily" });
+  const task = new App("tasks", { url, token }).declare<[number]>("daily", { ...keep, queue: "daily" });
   await task.schedule("daily", { every: "100d" }, 1);
   assert.match(String(warn.mock.calls[0].arguments[0]), /only when its owner declares it/);
   await assert.rejects(task.schedule("daily", { every: "100d" }, 2), { status: 403 });
@@ -127,7 +127,7 @@ it("an expired job says so, and its batch ends", async () => {
 });
 
 it("a stored error has its causes and the application's frames", async (t) => {
-  const [own, stop] = [new App(), new AbortController()];
+  const [own, stop] = [new App("tasks"), new AbortController()];
   const broken = own.task("broken", { queue: "broken", attempts: 1 }, function charge(n: number) {
     let cause: Error = new AggregateError(
       [Object.assign(new Error("refused"), { code: "ECONNREFUSED" }), "text"],
@@ -156,7 +156,7 @@ it("a stored error has its causes and the application's frames", async (t) => {
 });
 
 it("an id can be a number, and a position names the job of any task", async (t) => {
-  const [own, stop] = [new App({ idsPerTask: true }), new AbortController()];
+  const [own, stop] = [new App("tasks"), new AbortController()];
   const same = own.task("same", { ...keep, queue: "numbers" }, (n: number) => n);
   const chain = own.task("chain", { queue: "numbers" }, () => same.options({ id: 5 as never }).chain(5));
   const done = own.work({ signal: stop.signal });
@@ -177,7 +177,7 @@ it("an id can be a number, and a position names the job of any task", async (t) 
 });
 
 it("a result that cannot be stored fails only a job that asks for it", async (t) => {
-  const [own, stop] = [new App(), new AbortController()];
+  const [own, stop] = [new App("tasks"), new AbortController()];
   const task = own.task("task", { queue: "unstored" }, (n: number) => [new Map(), "x".repeat(300_000), 2][n]);
   const done = own.work({ signal: stop.signal, log: () => {} });
   t.after(() => (stop.abort(), done));
@@ -194,7 +194,7 @@ it("a result that cannot be stored fails only a job that asks for it", async (t)
 it("a capture passes a snooze on, and wrong limits and replacements fail at once", async (t) => {
   const capture = startCapture();
   t.after(() => capture.close());
-  const task = new App().task("polls", () => currentJob().snoozes || Promise.reject(new Snooze("5min")));
+  const task = new App("tasks").task("polls", () => currentJob().snoozes || Promise.reject(new Snooze("5min")));
   await assert.rejects(task.call(), { name: "Snooze", after: 300_000 });
   capture.snoozes = 2;
   assert.equal(await task.call(), 2);

@@ -5,7 +5,7 @@ const { createInterface } = require("node:readline");
 const { setTimeout } = require("node:timers/promises");
 const { App, currentJob } = require(`${process.env.LIBRARY}/index.js`);
 
-const app = (exports.app = new App());
+const app = (exports.app = new App({ queue: "tasks" }));
 const queue = process.env.QUEUE;
 const report = (...words) => appendFileSync("report", `${words.join(" ")}\n`);
 

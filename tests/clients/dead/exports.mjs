@@ -4,7 +4,7 @@ import { appendFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { App, PermanentFailure, currentJob } from "drmq";
 
-export const app = new App();
+export const app = new App("tasks");
 
 const note = (callback) => (dead) => {
   const args = dead.args.map((value) => (Buffer.isBuffer(value) ? `bytes ${value.toString("hex")}` : value));

@@ -6,7 +6,7 @@ import { App, ResultTimeout } from "drmq";
 import pg from "pg";
 
 const pool = new pg.Pool();
-export const app = new App({ outbox: pool });
+export const app = new App("tasks", { outbox: pool });
 const echo = app.task("echo", { keepResult: "1h" }, (value: unknown) => value);
 app.task("echo.count", (summary: { total: number }) => summary.total);
 let warnings = 0;
@@ -27,7 +27,7 @@ if (process.argv[2] === "send") {
   await assert.rejects(task.send("x".repeat(8 << 20)), /the limit is/);
   await assert.rejects(app.declare("echo", { queue: "a b" }).options({ connection }).send(), /queue's name/);
   await assert.rejects(echo.options({ connection: pool }).send(1), /must be a client/);
-  await assert.rejects(new App().declare("echo").options({ connection }).send(), /No worker would forward/);
+  await assert.rejects(new App("tasks").declare("echo").options({ connection }).send(), /No worker would forward/);
   await assert.rejects(sent[0].result({ timeout: 0 }), ResultTimeout);
   await connection.query("COMMIT");
   connection.release();
@@ -56,7 +56,7 @@ if (process.argv[2] === "early") {
   const [second, later] = [await reused.send("second"), await task.options({ delay: "1h" }).send("later")];
   assert.equal((await later.status()).state, "pending");
   await assert.rejects(second.result({ timeout: 0 }), ResultTimeout);
-  await assert.rejects((await new App({ outbox: pool, timeout: 0 }).declare("echo").options({ connection }).send()).cancel(), /not cancelled/);
+  await assert.rejects((await new App("tasks", { outbox: pool, timeout: 0 }).declare("echo").options({ connection }).send()).cancel(), /not cancelled/);
   const cancelling = later.cancel();
   await working(async () => assert.deepEqual([await second.result({ timeout: "120s" }), await cancelling], ["second", true]));
   assert.equal(warnings, 1);

@@ -7,7 +7,7 @@ import { appendFileSync, existsSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { App, Queue, Snooze, currentJob } from "drmq";
 
-export const app = new App();
+export const app = new App("tasks");
 const { QUEUE: queue, ATTEMPTS, LEASE: lease, LIMIT: timeout, STOP: stopTimeout } = process.env;
 const limits = { attempts: Number(ATTEMPTS), backoff: "1ms" };
 const queueLimits = JSON.parse(process.env.QUEUE_LIMITS ?? "{}");

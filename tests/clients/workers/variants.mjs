@@ -10,7 +10,7 @@ import { startCapture } from "drmq/testing";
 
 const { STYLE, OUTBOX, IDS_PER_TASK } = process.env;
 const outbox = OUTBOX && new (await import("pg")).default.Pool({ connectionString: OUTBOX });
-export const app = new App({ name: "shop", queue: "shop", outbox, idsPerTask: IDS_PER_TASK && JSON.parse(IDS_PER_TASK) });
+export const app = new App("shop", { outbox, idsPerTask: IDS_PER_TASK && JSON.parse(IDS_PER_TASK) });
 
 const variable = new AsyncLocalStorage();
 const enter = (job, header) => header in job.headers && variable.enterWith(job.headers[header]);
@@ -61,7 +61,7 @@ const programs = {
   ids: () => sendTwo(tenant, true),
   "no-ids": () => sendTwo(tenant, false),
   "lone-ids"() {
-    const other = new App();
+    const other = new App("tasks");
     other.task("second", { queue: "others" }, () => {});
     return sendTwo(other.task("tenant", () => {}), true);
   },

@@ -33,7 +33,7 @@ const prisma8 = prismaClient({ contract, url });
 const typeorm = await new DataSource({ type: "postgres", url }).initialize();
 const pgp = pgPromise()(url);
 const [sql, forDrizzle] = [postgres({ transform: postgres.camel }), postgres()];
-const app = new App({ outbox: pool });
+const app = new App("tasks", { outbox: pool });
 const echo = app.task("echo", { keepResult: "1h" }, (value: unknown) => value);
 const warnings: string[] = [];
 process.on("warning", ({ message }) => message.includes("outside a transaction") && warnings.push(message));
@@ -140,7 +140,7 @@ test("a send fails if its check aborts the transaction, whose COMMIT would roll 
 
 test("a send succeeds if an adapter can run only the insert", async () => {
   const connection: Connection = { query: (text, values) => (text.startsWith("INSERT") ? pool.query(text, values) : Promise.reject(new Error("unexpected"))) };
-  await new App({ outbox: new pg.Pool() }).declare("echo").options({ connection }).send(1);
+  await new App("tasks", { outbox: new pg.Pool() }).declare("echo").options({ connection }).send(1);
   await nextTurn();
   assert.deepEqual([await counts(), warnings.splice(0).length], [[0, 1], 1]);
 });
@@ -160,7 +160,7 @@ const outside: Record<string, (send: Send) => Promise<void>> = {
 
 for (const [name, use] of Object.entries(outside))
   test(`${name} is outside a transaction, and works with one warning`, async () => {
-    const task = new App({ outbox: new pg.Pool() }).declare("echo");
+    const task = new App("tasks", { outbox: new pg.Pool() }).declare("echo");
     await use(async (connection) => {
       for (const n of [1, 2]) await task.options({ connection }).send(n);
     });
@@ -169,7 +169,7 @@ for (const [name, use] of Object.entries(outside))
   });
 
 test("the guide's function cancels a query at the soft timeout, and its connection stays usable", async () => {
-  const [guide, own, stop] = [readFileSync("node.md", "utf8"), new App({ queue: "soft" }), new AbortController()];
+  const [guide, own, stop] = [readFileSync("node.md", "utf8"), new App("soft"), new AbortController()];
   const query = new Function("pool", "currentJob", `return ${/^async function query.*?^}/ms.exec(guide)?.[0]}`)(pool, currentJob);
   const slow = own.task("slow", { softTimeout: "1s", keepResult: "1h", attempts: 1 }, async () => {
     const client = await pool.connect();

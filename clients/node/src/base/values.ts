@@ -188,6 +188,11 @@ export function asId(value: unknown): string | undefined {
   throw new TypeError(`${String(value)} cannot be an id, because its JSON is ${text}. Pass a string`);
 }
 
+/** Returns the id that a job was sent with. `prefix` is what its task adds to an id. */
+export function withoutPrefix(id: string | null | undefined, prefix: string): string | undefined {
+  return id?.startsWith(prefix) ? id.slice(prefix.length) : (id ?? undefined);
+}
+
 /** Returns the reason if a job has succeeded, but its result could not be stored. */
 export function unstored(json: unknown): string | undefined {
   const { $type, value } = Object(json);

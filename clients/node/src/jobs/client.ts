@@ -410,6 +410,6 @@ export class Client {
 export function replacedTaskWarning(queue: string, id: string | undefined): string {
   return (
     `The job with the id ${JSON.stringify(id)} has replaced another task's job in queue ${queue}. ` +
-    "To keep them apart, use idsPerTask"
+    "To keep them apart, remove idsPerTask: false from the App"
   );
 }

@@ -13,6 +13,7 @@ import {
   encodeData,
   parseData,
   warnOnce,
+  withoutPrefix,
 } from "../base/values.js";
 import type { Client, NewMessage, SendOptions, Template } from "./client.js";
 import { type Policy, delayOf } from "./policy.js";
@@ -55,7 +56,7 @@ export interface Destination<Data> {
 export interface Job<Data> {
   /** PARTITION:OFFSET, as in the tools. */
   readonly id: string;
-  /** The id that it was sent with, as the tools show it. */
+  /** The id that it was sent with. The tools show it after the name of its task. */
   readonly ownId?: string;
   /** The name of the job's queue. */
   readonly queue: string;
@@ -171,6 +172,7 @@ export class RunningJob implements Job<unknown> {
   data: unknown;
   /** The name of the task, if the job has one. */
   task = "";
+  idPrefix = "";
   policy: Policy = {};
   /** It was asked to stop, so its outcome is discarded. */
   isStopped = false;
@@ -198,7 +200,7 @@ export class RunningJob implements Job<unknown> {
   }
 
   get ownId(): string | undefined {
-    return this.message.id;
+    return withoutPrefix(this.message.id, this.idPrefix);
   }
 
   get isLastAttempt(): boolean | undefined {

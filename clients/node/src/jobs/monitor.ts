@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads a queue's counts and its dead letters, for an application's own status pages.
 import { DrmqError, GatewayError, ignoring, isRetriable } from "../base/errors.js";
-import { parseData, rejectOptions } from "../base/values.js";
+import { parseData, rejectOptions, withoutPrefix } from "../base/values.js";
 import { type Client, capturing, topicPath } from "./client.js";
 
 const PAGE_MAX = 1000;
@@ -64,20 +64,11 @@ export async function counts(client: Client, queue: string): Promise<QueueCounts
   return { ready: row.due, delayed: row.delayed - row.retrying, running: row.leased, retrying: row.retrying, dead };
 }
 
-function failedJob<Data>({
-  origin,
-  id,
-  task,
-  value,
-  error,
-  stderr,
-  reason,
-  attempts,
-  dead_at,
-}: Letter): FailedJob<Data> {
+function failedJob<Data>(letter: Letter, prefixOf: (task: string) => string): FailedJob<Data> {
+  const { origin, id, task, value, error, stderr, reason, attempts, dead_at } = letter;
   const job = {
     id: `${origin.partition}:${origin.offset}`,
-    ownId: id ?? undefined,
+    ownId: withoutPrefix(id, task ? prefixOf(task) : ""),
     task: task ?? undefined,
     error: error || stderr || reason || undefined,
     attempts: attempts ?? undefined,
@@ -94,6 +85,7 @@ export async function failed<Data>(
   client: Client,
   queue: string,
   { limit = 100, ...unknown }: { limit?: number },
+  prefixOf: (task: string) => string = () => "",
 ): Promise<FailedJob<Data>[]> {
   rejectOptions(unknown);
   if (!Number.isInteger(limit) || limit < 1) throw new RangeError(`limit must be a whole number from 1, not ${limit}`);
@@ -104,7 +96,7 @@ export async function failed<Data>(
       queue,
       `limit=${Math.min(PAGE_MAX, limit - jobs.length)}${cursor}`,
     );
-    jobs.push(...dead_letters.map(failedJob<Data>));
+    jobs.push(...dead_letters.map((letter) => failedJob<Data>(letter, prefixOf)));
     if (!next_cursor) break;
     cursor = `&cursor=${encodeURIComponent(next_cursor)}`;
   }

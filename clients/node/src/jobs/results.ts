@@ -241,6 +241,10 @@ async function findJob(
   };
 }
 
+function unlessNotFound(error: unknown): undefined {
+  if (!(error instanceof JobNotFound)) throw error;
+}
+
 /** Only the history knows the attempts of a finished job that has no id. The user may not read it. */
 async function withLastRun(client: Client, topic: string, info: JobInfo): Promise<JobInfo> {
   type Run = {
@@ -301,8 +305,11 @@ export async function cancelJobs(client: Client, topic: string, jobs: string[]):
 
 /** The row of a job in the outbox. It has `isWaiting` if the job's id is not unique. */
 type OutboxRow = { isWaiting?: () => Promise<boolean> };
-/** `replaces` is the id of a job that was sent with `replace`. */
-export type Sent = { id: string; duplicate?: boolean; replaces?: string };
+/**
+ * `replaces` is the id of a job that was sent with `replace`. `formerId` is the id under which the job is stored if it
+ * was sent without `idsPerTask`.
+ */
+export type Sent = { id: string; duplicate?: boolean; replaces?: string; formerId?: string };
 
 /**
  * With `task`, it neither returns the result of another task nor cancels its job. With `row`, the job may not exist
@@ -311,13 +318,17 @@ export type Sent = { id: string; duplicate?: boolean; replaces?: string };
 export function sentJob<Result>(
   client: Client,
   topic: string,
-  { id, duplicate = false, replaces }: Sent,
+  { id, duplicate = false, replaces, formerId }: Sent,
   decode = (json: unknown) => json,
   task?: string,
   row?: OutboxRow,
 ): SentJob<Result> {
   const find = async (request?: Requester) => {
-    const info = await findJob(client, topic, id, request);
+    const info = await findJob(client, topic, id, request).catch(async (error: unknown) => {
+      if (formerId === undefined || !(error instanceof JobNotFound)) throw error;
+      const former = await findJob(client, topic, formerId, request).catch(unlessNotFound);
+      return former && former.task === task ? former : Promise.reject(error);
+    });
     if (
       !row?.isWaiting ||
       (replaces === undefined && ["ready", "delayed", "running", "retrying"].includes(info.state))
@@ -343,10 +354,7 @@ export function sentJob<Result>(
   };
   // The cluster forgets in time where a replaced position leads.
   const findNewest: PathFinder = (request) =>
-    findJob(client, topic, `id:${replaces}`, request).then(
-      ({ job }) => path(job),
-      (error: unknown) => (error instanceof JobNotFound ? undefined : Promise.reject(error)),
-    );
+    findJob(client, topic, `id:${replaces}`, request).then(({ job }) => path(job), unlessNotFound);
   return {
     id,
     duplicate,

@@ -17,13 +17,13 @@ type Stored = { name: string; topic: string; state: string; value?: string; head
 /** It is JSON, because the parent process of drmq-tasks-node gets a copy. */
 export type Schedules = { app?: string; group?: string; wanted: Wanted[] };
 
-export function newSchedules(app: string | undefined, group: string | undefined): Schedules {
-  if (app !== undefined && (typeof app !== "string" || !/^[\w-]{1,64}$/.test(app))) {
-    throw new TypeError(
-      `The name of an App must be 1 to 64 letters, digits, dashes or underscores, not ${encode(app)}`,
-    );
-  }
-  return { app, group, wanted: [] };
+const APP_NAME_RULE = "The name of an App must be 1 to 64 letters, digits, dashes or underscores";
+const isAppName = (name: unknown) => typeof name === "string" && /^[\w-]{1,64}$/.test(name);
+
+/** If the App's queue cannot serve as its name, it has none. That is an error only if a task has a schedule. */
+export function newSchedules(name: string | undefined, queue: string, group: string | undefined): Schedules {
+  if (name !== undefined && !isAppName(name)) throw new TypeError(`${APP_NAME_RULE}, not ${encode(name)}`);
+  return { app: name ?? (isAppName(queue) ? queue : undefined), group, wanted: [] };
 }
 
 /** Does nothing if the options of the task ask for no schedule. */
@@ -37,7 +37,9 @@ export function addSchedule({ app, wanted }: Schedules, task: string, queue: str
     throw new TypeError('cron and zone must be strings, such as "0 3 * * *" and "Europe/Berlin"');
   }
   if (app === undefined) {
-    throw new TypeError("A scheduled task needs new App({ name }), which marks the schedules of this App");
+    throw new TypeError(
+      `${APP_NAME_RULE}, unlike its queue. A scheduled task therefore needs new App(QUEUE, { name })`,
+    );
   }
   if (every !== undefined) milliseconds("every", every, 1000);
   let name = `${app}.${task}`;

@@ -438,7 +438,7 @@ export class Forwarder {
         this.log(
           oneLine(
             `Task ${task} was not sent, because task ${other} has used the id "${jobId}". ` +
-              "To keep them apart, use the option idsPerTask",
+              "To keep them apart, remove idsPerTask: false from the App",
           ),
         );
       }

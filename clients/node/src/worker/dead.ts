@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The onDead callbacks of an App, and their argument. letters.ts sends them.
 import type { Codec } from "../base/codec.js";
-import { PARENT_HEADER, encode } from "../base/values.js";
+import { PARENT_HEADER, encode, withoutPrefix } from "../base/values.js";
 import type { Template } from "../jobs/client.js";
 import type { Message } from "../jobs/job.js";
 
@@ -95,7 +95,8 @@ export function callbackFor(template: Template, queue: string, letter: Letter): 
   return { ...template, value: encode(data), headers: { ...Object.fromEntries(inherited), ...own } };
 }
 
-function restore(codec: Codec, { job, queue, id, own_id, error, attempts }: Stored): DeadJob {
+function restore(codec: Codec, prefixOf: (task: string) => string, stored: Stored): DeadJob {
+  const { job, queue, id, own_id, error, attempts } = stored;
   const { task, args: sent = [], kwargs = {}, omitted = [] } = JSON.parse(job);
   let args: unknown[] = sent;
   try {
@@ -104,7 +105,7 @@ function restore(codec: Codec, { job, queue, id, own_id, error, attempts }: Stor
   } catch {
     // Invalid arguments may be the reason why the job is dead.
   }
-  return new DeadJob({ task, args, error, attempts, queue, id, ownId: own_id ?? undefined });
+  return new DeadJob({ task, args, error, attempts, queue, id, ownId: withoutPrefix(own_id, prefixOf(task)) });
 }
 
 /** @internal */
@@ -112,13 +113,13 @@ export class OnDead {
   // The key undefined has the default.
   readonly #byTask = new Map<string | undefined, DeadCallback & { [TEMPLATE](): Template }>();
 
-  constructor(codec: Codec) {
+  constructor(codec: Codec, prefixOf: (task: string) => string) {
     const store = ({ task, args, ownId, ...facts }: DeadJob): Stored => ({
       ...facts,
-      own_id: ownId ?? null,
+      own_id: ownId === undefined ? null : prefixOf(task) + ownId,
       job: encode({ task, args: codec.encode(args) }),
     });
-    codec.register<DeadJob, Stored>(DEAD_TYPE, DeadJob, store, (stored) => restore(codec, stored));
+    codec.register<DeadJob, Stored>(DEAD_TYPE, DeadJob, store, (stored) => restore(codec, prefixOf, stored));
   }
 
   set(task: string | undefined, callback: DeadCallback): void {
