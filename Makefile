@@ -39,7 +39,12 @@ LIBRARIES_drmq-gateway := libmicrohttpd gnutls
 PROTOC_C ?= $(if $(shell command -v protoc-c),protoc-c,protoc)
 PKG_CONFIG ?= pkg-config
 OBJCOPY ?= objcopy
-CLANG ?= clang
+CLANG ?= clang-22
+# The default is the first of cc, gcc-16 and clang-22 that is new enough. The tests and the packages use it too.
+ifeq ($(origin CC),default)
+export CC := $(shell make/compiler.sh --find)
+endif
+is_clang = $(filter clang,$(shell make/compiler.sh --family $(CC)))
 FUZZ_SECONDS ?= 10
 # The commit of the latest release, 0.10.0, whose programs must keep working. tests/runner/latest-release.sh reads this line.
 RELEASES := 6d3b66d0
@@ -47,11 +52,15 @@ TEST_JOBS ?= $(shell nproc)
 
 our_cppflags = -D_GNU_SOURCE -DDRMQ_VERSION='"$(VERSION)"' -Ilib -I$(B)/gen -I. $(PKG_CFLAGS)
 our_warnings := -Wall -Wextra -Wmissing-prototypes -Wstrict-prototypes -Wshadow -Wvla -Wformat=2 -Wundef
-# C23, under the name that Debian 12's GCC and clang also know.
-our_cflags := -std=gnu2x -O2 -g -fvisibility=hidden -fPIC -pthread $(our_warnings)
+our_cflags := -std=gnu23 -O2 -g -fvisibility=hidden -fPIC -pthread $(our_warnings)
 # A debugger finds the packages of debug symbols by the build id, which not every compiler adds by default.
-our_ldflags := -pthread -Wl,--as-needed,--build-id
+our_ldflags := -pthread -Wl,--as-needed,--build-id -Wl,-z,relro,-z,now
 libs = $(PKG_LIBS) -lsnappy
+
+# Fortified calls need the optimizer, and hide accesses from the sanitizers. They replace a level in CPPFLAGS, but not one in CFLAGS.
+unoptimized = $(COVERAGE)$(filter -O0,$(lastword $(filter -O%,$(CFLAGS))))
+fortify = $(if $(findstring _FORTIFY_SOURCE,$(CFLAGS)),,-U_FORTIFY_SOURCE $(if $(SANITIZE)$(unoptimized),,-D_FORTIFY_SOURCE=3))
+hardening = -fstack-protector-strong -fstack-clash-protection $(fortify)
 
 ifneq ($(DEVELOPER),)
 our_cflags += -Werror
@@ -68,15 +77,18 @@ our_ldflags += --coverage
 endif
 
 # PROFILE=make builds programs that record a profile. PROFILE=use, in the same directory, optimizes them with it.
-ifneq ($(PROFILE),)
+# Both need GCC, and change nothing with clang.
+ifneq ($(and $(PROFILE),$(if $(is_clang),,gcc)),)
 profile_flags := $(if $(filter make,$(PROFILE)),-fprofile-generate,-fprofile-use -fprofile-correction -flto=auto)
 our_cflags += -w -fPIE -fprofile-partial-training $(profile_flags)
-our_ldflags += -w -pie $(profile_flags)
+our_ldflags += -w $(profile_flags)
+# Only the compiler's own plugin can index its objects for link-time optimization.
+ar_flags := --plugin $(shell $(CC) -print-file-name=liblto_plugin.so)
 endif
 
-compile = $(CC) $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(CFLAGS) $(test_cflags) -MMD -MP -c -o $@ $<
-compile_planted = $(CC) -DDRMQ_PLANTED_BUGS $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(CFLAGS) $(test_cflags) -MMD -MP -c -o $@ $<
-link = $(CC) $(our_ldflags) $(test_ldflags) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs) $(PKG_LIBS_$(@F)) $(CFLAGS) $(LDFLAGS)
+compile = $(CC) $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(hardening) $(CFLAGS) $(test_cflags) -MMD -MP -c -o $@ $<
+compile_planted = $(CC) -DDRMQ_PLANTED_BUGS $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(hardening) $(CFLAGS) $(test_cflags) -MMD -MP -c -o $@ $<
+link = $(CC) -pie $(our_ldflags) $(test_ldflags) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs) $(PKG_LIBS_$(@F)) $(CFLAGS) $(LDFLAGS)
 
 # Unit tests spend their time in the product's code, so optimizing them costs more time than it saves.
 UNIT_CFLAGS ?= $(if $(COVERAGE),,-Og)
@@ -139,12 +151,13 @@ tool_suites := $(sort $(wildcard tests/tools/*/*.bats))
 manager := $(B)/tests/manager/manager
 benches := $(patsubst tests/bench/%.c,$(B)/bench/%,$(sort $(wildcard tests/bench/*.c)))
 
-# PGO=yes installs a daemon that is built with a profile and link-time optimization, which needs GCC.
+# PGO=yes installs a daemon that is built with a profile and link-time optimization. With clang it installs the plain one.
 ifneq ($(filter-out yes no,$(PGO)),)
 $(error PGO must be yes or no)
 endif
 optimized_daemon := $(B)/optimized/drmqd
-installed_tools := $(if $(filter yes,$(PGO)),$(optimized_daemon),$(B)/bin/drmqd) $(addprefix $(B)/bin/,$(filter-out drmqd,$(tools)))
+daemon := $(if $(and $(filter yes,$(PGO)),$(if $(is_clang),,gcc)),$(optimized_daemon),$(B)/bin/drmqd)
+installed_tools := $(daemon) $(addprefix $(B)/bin/,$(filter-out drmqd,$(tools)))
 
 # ---- Goals ----
 
@@ -156,6 +169,7 @@ all: product $(programs) $(private_lib) $(core_lib)
 
 # Everything that is installed, which excludes the simulator.
 product: $(installed_tools) $(shared_lib) $(completions) $(pages)
+	$(if $(and $(filter yes,$(PGO)),$(is_clang)),@echo 'The daemon was built without a profile$(comma) because that needs GCC.')
 
 .PHONY: deps-manual
 deps-manual:
@@ -197,7 +211,7 @@ help:
 	@echo '                          micromamba; DRMQ_PREBUILT=1 puts the current build into the image'
 	@echo 'make check-package        lintian, make uninstall, the portable archive, and builds from the tarball and from a git clone;'
 	@echo '                          needs micromamba'
-	@echo 'make check-ports          make run on Debian 13, clang with -Werror, and arm64 under QEMU; needs root and micromamba'
+	@echo 'make check-ports          make run on Debian 13, clang 22 with -Werror, and arm64 under QEMU; needs root and micromamba'
 	@echo 'make check-optimized      the packages with their profile-guided daemon, which CI does not build'
 	@echo 'make check-seeds          the simulator on its first SIM_SEEDS=$(SIM_SEEDS) seeds'
 	@echo 'make check-release        all suites, with long volumes or sanitizers; repeats only what has changed; STEPS= selects'
@@ -219,8 +233,9 @@ help:
 	@echo 'make portable             archives, wheels and an npm package that need no compiler, to build/portable; ARCHS=$(ARCHS)'
 	@echo 'make release-files        all files of a release and their checksums, to build/release-files; the commit must'
 	@echo '                          have passed check-release, unless UNCHECKED=yes'
-	@echo 'make install              DESTDIR= PREFIX=$(PREFIX); PGO=yes optimizes the daemon with a profile'
+	@echo 'make install              DESTDIR= PREFIX=$(PREFIX); with GCC, PGO=yes optimizes the daemon with a profile'
 	@echo 'make uninstall            remove the installed files (same variables); data and configuration stay'
+	@echo 'CC= names GCC 16 or clang 22; the default is the first of cc, gcc-16 and clang-22 that is new enough'
 	@echo 'V=1 shows commands; DEVELOPER=1 adds -Werror; SANITIZE=address,undefined and COVERAGE=1 build below build/'
 
 clean:
@@ -232,7 +247,13 @@ ifneq ($(filter-out clean help manual library-reference format clients dashboard
 include $(B)/packages.mk
 endif
 
-$(B)/packages.mk: Makefile make/deps.sh
+# An old compiler stops a goal before it installs or compiles anything.
+.PHONY: compiler
+compiler:
+	@make/compiler.sh $(CC)
+run deb portable-common release-files check-release soak deps-check: | compiler
+
+$(B)/packages.mk: Makefile make/deps.sh | compiler
 	@mkdir -p $(@D)
 	$(quiet)PKG_CONFIG='$(PKG_CONFIG)' make/deps.sh $(if $(filter $(installing_goals),$(MAKECMDGOALS)),,--only-check) build
 	$(quiet)$(PKG_CONFIG) --print-errors --exists $(LIBRARIES) $(foreach t,$(tools),$(LIBRARIES_$(t)))
@@ -243,8 +264,8 @@ $(B)/packages.mk: Makefile make/deps.sh
 	  echo "PKG_LIBS_drmqctl := $$($(PKG_CONFIG) --libs $(LIBRARIES_drmqctl))"; } > $@
 
 # Anything built depends on the flags it was built with.
-flags_now = $(CC) $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(CFLAGS) $(our_ldflags) $(LDFLAGS) $(libs)
-$(B)/flags: FORCE
+flags_now = $(CC) $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(hardening) $(CFLAGS) $(our_ldflags) $(LDFLAGS) $(libs)
+$(B)/flags: FORCE | compiler
 	@mkdir -p $(@D)
 	@printf '%s\n' '$(subst ','\'',$(flags_now))' | cmp -s - $@ || printf '%s\n' '$(subst ','\'',$(flags_now))' > $@
 
@@ -283,7 +304,7 @@ $(core_lib): $(core_obj)
 $(test_lib): $(test_obj)
 $(B)/lib/%.a:
 	@mkdir -p $(@D)
-	$(call say,AR)rm -f $@ && ar rcs $@ $^
+	$(call say,AR)rm -f $@ && ar rcs $(ar_flags) $@ $^
 
 # The public functions, and of the rest what they need.
 $(B)/lib/libdrmq.so.0: $(api_obj) $(private_lib) lib/libdrmq.sym
@@ -316,16 +337,12 @@ $(optimized_daemon): $(B)/optimized/plain debian/train.sh | $(B)/bin/drmq-bench
 	$(quiet)rm -rf $(profiled)
 	$(quiet)$(MAKE) --no-print-directory B=$(profiled) PROFILE=make $(profiled)/bin/drmqd
 	$(call say,TRAIN)debian/train.sh $(profiled)/bin/drmqd $(B)/bin
-	$(quiet)test -s $(profiled)/obj/drmqd/main.gcda || { echo 'The daemon wrote no profile. PGO=yes needs GCC.' >&2; exit 1; }
+	$(quiet)test -s $(profiled)/obj/drmqd/main.gcda || { echo 'The daemon wrote no profile. Build it with PGO=no.' >&2; exit 1; }
 	$(quiet)$(MAKE) --no-print-directory B=$(profiled) PROFILE=use $(profiled)/bin/drmqd
 	$(quiet)cp $(profiled)/bin/drmqd $@
 
-# The gateway embeds the parts of its OpenAPI document. A newer directory alone must not recompile it.
-$(B)/obj/drmq-gateway/api/openapi.o: $(B)/gen/gateway-openapi.inc
-$(B)/gen/gateway-openapi.inc: $(sort $(wildcard drmq-gateway/openapi/*.json)) drmq-gateway/openapi/.
-	@mkdir -p $(@D)
-	$(call say,GEN)cat $(filter %.json,$^) | od -A n -v -t u1 | sed 's/[0-9][0-9]*/&,/g' > $@.new
-	$(quiet)if cmp -s $@.new $@; then rm $@.new; else mv $@.new $@; fi
+# ccache does not notice a change in a file that #embed reads.
+$(B)/obj/drmq-gateway/api/openapi.o: private export CCACHE_DISABLE := 1
 
 write_completion = $(quiet)mkdir -p $(@D) && sed 's/@TOOL@/$*/g' $< > $@
 $(C)/bash/%: lib/cli/completion/tool.bash

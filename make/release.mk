@@ -62,12 +62,11 @@ portable-%: portable-common build/cross/%/sysroot/complete
 	+$(quiet)$(call cross_make,$*) $(tools:%=build/cross/$*/bin/%)
 	$(quiet)packaging/archive.sh $(VERSION) build/portable $* $(call sysroot,$*) $(B) $(tools:%=build/cross/$*/bin/%)
 
-# The archives get the hardening flags of the Debian packages, unless the caller has chosen flags.
 release-files:
 	$(quiet)make/release-allowed.sh '$(UNCHECKED)'
 	$(quiet)$(MAKE) --no-print-directory dist deb clients
 	$(quiet)rm -rf build/portable build/release-files && mkdir build/release-files
-	$(quiet)$(foreach v,CFLAGS CPPFLAGS LDFLAGS,$(v)="$${$(v)-$$(debian/rules -s print-$(v))}") $(MAKE) --no-print-directory portable
+	$(quiet)$(MAKE) --no-print-directory portable
 	$(quiet)cp $(tarball) build/deb/*.deb build/clients/drmq-$(VERSION)[-.]* build/portable/drmq*-$(VERSION)[-.]* build/release-files
 	$(quiet)cd build/release-files && sums=$$(sha256sum -- *) && echo "$$sums" > SHA256SUMS && echo 'Wrote build/release-files.'
 

@@ -3,7 +3,7 @@
 # Builds the simulator, the unit tests and the benchmarks.
 
 $(planted_lib): $(planted_obj)
-	$(call say,AR)rm -f $@ && ar rcs $@ $^
+	$(call say,AR)rm -f $@ && ar rcs $(ar_flags) $@ $^
 
 $(B)/bin/drmq-sim: $(P)/obj/tests/sim/main.o $(planted_lib)
 	@mkdir -p $(@D)

@@ -1,16 +1,46 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* GET /openapi.json: the files of openapi/, which the Makefile embeds, and the tables of settings. */
+/* GET /openapi.json: the files of openapi/ and the tables of settings. */
 
 #include "base/logging.h"
 #include "base/settings.h"
 #include "drmq-gateway/server/areas.h"
 
+/* clang-format off */
 static const unsigned char sources[] = {
-#include <gateway-openapi.inc>
+#embed "../openapi/balance.json" suffix(,)
+#embed "../openapi/base.json" suffix(,)
+#embed "../openapi/batches.json" suffix(,)
+#embed "../openapi/browse.json" suffix(,)
+#embed "../openapi/cluster.json" suffix(,)
+#embed "../openapi/cold.json" suffix(,)
+#embed "../openapi/consume-topic.json" suffix(,)
+#embed "../openapi/consume.json" suffix(,)
+#embed "../openapi/consumer-groups.json" suffix(,)
+#embed "../openapi/dead-letter-summary.json" suffix(,)
+#embed "../openapi/group-reset.json" suffix(,)
+#embed "../openapi/group-settings.json" suffix(,)
+#embed "../openapi/group-status.json" suffix(,)
+#embed "../openapi/history.json" suffix(,)
+#embed "../openapi/ingest.json" suffix(,)
+#embed "../openapi/jobs.json" suffix(,)
+#embed "../openapi/live.json" suffix(,)
+#embed "../openapi/metrics.json" suffix(,)
+#embed "../openapi/mirrors.json" suffix(,)
+#embed "../openapi/outbox.json" suffix(,)
+#embed "../openapi/produce.json" suffix(,)
+#embed "../openapi/queues.json" suffix(,)
+#embed "../openapi/results.json" suffix(,)
+#embed "../openapi/runs.json" suffix(,)
+#embed "../openapi/schedules.json" suffix(,)
+#embed "../openapi/session.json" suffix(,)
+#embed "../openapi/tokens.json" suffix(,)
+#embed "../openapi/topic-usage.json" suffix(,)
+#embed "../openapi/topics.json" suffix(,)
+#embed "../openapi/transactions.json" suffix(,)
+#embed "../openapi/users.json" suffix(,)
 };
 
-/* clang-format off */
 static json_t *value_schema(const struct setting_def *d, uint64_t min) {
         const bool is_limit = d->flags & SETTING_LIMIT;
 
