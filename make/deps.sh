@@ -43,8 +43,8 @@ interop=(postgresql)
 command -v npm >/dev/null || interop+=(npm)
 deb=(build-essential debhelper "${dashboard[@]}")
 package=(git lintian protobuf-compiler)
-more=(git clang libclang-rt-dev clang-format clang-tidy shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs zsh fish
-        nftables python3 user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
+more=(git clang-22 libclang-rt-22-dev clang-format-22 clang-tidy-22 shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs
+        zsh fish nftables python3 user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
 manual=(mandoc)
 containers=(buildah docker-compose mmdebstrap runc umoci)
 systemd=(systemd-container dbus libnss-systemd libpam-systemd man-db sudo haproxy python3-boto3)

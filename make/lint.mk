@@ -3,7 +3,6 @@
 # Runs the scripts of tests/lint, each of which checks one rule.
 
 .PHONY: lint format library-reference
-sources = $(sort $(shell find lib drmq* man/examples tests -name node_modules -prune -o -name '*.[ch]' -print))
 
 # The lock file of the Node package has its formatter, and the compiler with which make/reference.mjs reads it.
 lint format library-reference check-gateway: build/typescript/installed
@@ -19,5 +18,5 @@ library-reference:
 	$(quiet)make/reference.py --write
 
 format:
-	$(quiet)clang-format -i $(sources)
+	$(quiet)make/format.sh -i
 	$(quiet)build/typescript/node_modules/.bin/prettier --log-level=warn --write clients/node/src clients/node/test

@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 . "$(dirname "$0")/tap.bash"
-need clang-format
+need clang-format-22
 
-files '*.[ch]' | xargs -r clang-format --dry-run 2>&1 | sed -n 's/ code should be clang-formatted.*//p' |
-        cut -d : -f 1,2 | rule "clang-format would change nothing (make format)"
+{ make/format.sh 2>&1 || echo "make/format.sh ended with status $?"; } | rule "clang-format would change nothing (make format)"
 
 finish

@@ -4,7 +4,7 @@
 # Runs clang-tidy on the C files that have changed since the last release, headers and tests included. The release check and
 # the soak run it on all. The files of the first release are exempt.
 . "$(dirname "$0")/tap.bash"
-need clang-tidy
+need clang-tidy-22
 
 exempt=tests/lint/tidy-exempt.txt
 eval "flags=(${LINT_CFLAGS:?is set by make lint})"
@@ -14,8 +14,8 @@ flags+=(-Xclang -analyzer-config -Xclang "max-nodes=$budget")
 
 # Each process takes the next file when it is done, so that no core is idle before the end.
 # shellcheck disable=SC2016 # expanded by the inner shell
-tidy='output=$(clang-tidy --quiet "$0" -- -x c "$@" 2>&1) || grep -E error <<<"$output" || echo "$0: $output"'
-changed_files '*.clang-tidy' '*.[ch]' | grep -vxFf "$exempt" | xargs -rd '\n' -P "$(nproc)" -I '{}' bash -c "$tidy" '{}' "${flags[@]:?}" |
+tidy='output=$(clang-tidy-22 --quiet "$0" -- -x c "$@" 2>&1) || grep -E error <<<"$output" || echo "$0: $output"'
+changed_files '' '*.[ch]' | grep -vxFf "$exempt" | xargs -rd '\n' -P "$(nproc)" -I '{}' bash -c "$tidy" '{}' "${flags[@]:?}" |
         rule "clang-tidy finds nothing in new C files"
 
 finish

@@ -53,12 +53,12 @@ files() {
 }
 
 # changed_files SETTINGS PATTERN...: those files that have changed since the last release, for a slow check. It prints all of them
-# in the release check and the soak, if the file SETTINGS has changed, or if the tree lacks that commit.
+# in the release check and the soak, if the file SETTINGS has changed, or if the tree lacks that commit. SETTINGS may be empty.
 changed_files() {
         local release
 
         release=$(tests/runner/latest-release.sh) || return
-        if [ -z "${DRMQ_LONG-}${DRMQ_DEEP-}" ] && git diff --quiet "$release" -- "$1" 2>/dev/null; then
+        if [ -z "${DRMQ_LONG-}${DRMQ_DEEP-}" ] && git cat-file -e "$release" 2>/dev/null && { [ -z "$1" ] || git diff --quiet "$release" -- "$1"; }; then
                 files "${@:2}" | grep -xFf <(git diff --name-only --no-renames "$release" && git ls-files --others --exclude-standard) || true
         else
                 files "${@:2}"

@@ -59,9 +59,9 @@ tiers() { mkdir -p tests && printf '%s\n' "$@" >tests/tiers; }
 @test "clang-tidy checks the files that have changed since the last release, and all for a release" {
         install -D -t tests/lint "$top"/tests/lint/{check-tidy.sh,tap.bash}
         install -D -t tests/runner "$top"/tests/runner/latest-release.sh
-        mock bin/clang-tidy 'echo "$2" >>checked'
+        mock bin/clang-tidy-22 'echo "$2" >>checked'
         echo exempt.c >tests/lint/tidy-exempt.txt
-        touch .clang-tidy old.c changed.h exempt.c
+        touch old.c changed.h exempt.c
         git init -q
         commit
         echo "RELEASES := $(git rev-parse HEAD)" >Makefile
@@ -74,9 +74,6 @@ tiers() { mkdir -p tests && printf '%s\n' "$@" >tests/tiers; }
         touch new.c
         [ "$(checked)" = 'changed.h new.c' ]
         [ "$(DRMQ_LONG=1 checked)" = 'changed.h new.c old.c' ]
-        echo x >.clang-tidy
-        [ "$(checked)" = 'changed.h new.c old.c' ]
-        git checkout -q .clang-tidy
         echo 'RELEASES := 6d3b66d0' >Makefile
         [ "$(checked)" = 'changed.h new.c old.c' ]
         echo 'RELEASES :=' >Makefile

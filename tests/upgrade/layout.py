@@ -24,7 +24,7 @@ def children(node, kind):
 
 def facts_of(header):
     """Returns the types, sizes, offsets and values that the compiler sees in a header, by their description."""
-    tree = json.loads(output_of("clang", "-w", "-fsyntax-only", "-Xclang", "-ast-dump=json", "-x", "c", header))
+    tree = json.loads(output_of("clang-22", "-w", "-fsyntax-only", "-Xclang", "-ast-dump=json", "-x", "c", header))
     facts, numbers = {}, []
     for node in tree["inner"]:
         name = node.get("name", "")
@@ -38,7 +38,7 @@ def facts_of(header):
             for field in children(node, "FieldDecl"):
                 facts[f"the type of {name}.{field['name']}"] = field["type"]["qualType"]
                 numbers.append(f"offsetof(struct {name}, {field['name']})")
-    numbers += re.findall(r"^#define (DRMQ_\w+) ", output_of("clang", "-w", "-E", "-dM", header), re.MULTILINE)
+    numbers += re.findall(r"^#define (DRMQ_\w+) ", output_of("clang-22", "-w", "-E", "-dM", header), re.MULTILINE)
 
     prints = "".join(f'printf("%lld\\n", (long long) ({number}));\n' for number in numbers)
     with tempfile.TemporaryDirectory() as directory:
