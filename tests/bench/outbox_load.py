@@ -34,7 +34,7 @@ def cpu_seconds(postgres):
 
 @contextlib.contextmanager
 def forwarders(count, **options):
-    app, stop = drmq.App(outbox="", **options), threading.Event()
+    app, stop = drmq.App(queue="tasks", outbox="", **options), threading.Event()
     threads = [threading.Thread(target=Forwarder(app._outbox, app.queue).run, args=(stop,)) for _ in range(count)]
     for thread in threads:
         thread.start()

@@ -96,7 +96,7 @@ block() { # LANGUAGE N [FILE]
 @test "tasks of Python and Node call each other, with their types, chains and batches" {
         cat >shop.py <<'END'
 import datetime, decimal, uuid, drmq
-app = drmq.App()
+app = drmq.App("tasks")
 values = [datetime.datetime(2030, 1, 2, 3, 4, 5, 6000, datetime.timezone.utc), b"\0\xff", 2**70, decimal.Decimal("0.10"), {"$type": "é"}]
 
 @app.task(name="check", queue="python", keep_result="1h", attempts=1)

@@ -57,7 +57,7 @@ END
 import os
 import drmq
 
-app = drmq.App(queue="search", ids_per_task=True)
+app = drmq.App("search")
 app.queue("search", rate="10/s", concurrency=4)
 
 @app.task(keep_result="1h")

@@ -32,7 +32,7 @@ spawn() {
 @test "task workers keep their jobs while the token is replaced, and outlast a successor that is late" {
         cat >shop.py <<'END'
 import os, time, drmq
-app = drmq.App(token_file="token")
+app = drmq.App("tasks", token_file="token")
 @app.task(name="hold", queue="python", attempts=1)
 def hold(name):
     print("python", name, file=open("runs", "a"))

@@ -22,7 +22,7 @@ def queue_of(r: Request, name: str | None = None) -> Any:
 
 
 def task_of(r: Request, queue: str, function: Any = lambda *_: None) -> Any:
-    return drmq.App(timeout=r.seconds, **r.login).task(name="job", queue=queue, backoff="1h")(function)
+    return drmq.App(queue="tasks", timeout=r.seconds, **r.login).task(name="job", queue=queue, backoff="1h")(function)
 
 
 def send(r: Request) -> object:
@@ -71,7 +71,7 @@ def work(r: Request) -> None:
 
 
 def on_dead(r: Request) -> None:
-    app = drmq.App(timeout=r.seconds, **r.login)
+    app = drmq.App(queue="tasks", timeout=r.seconds, **r.login)
     callback = app.task(name="callback", queue=r.target)(lambda dead: None)
     app.task(name="job", queue=r.queue, on_dead=callback)(lambda: None)
     worker.enter_context(app.worker(r.queue, lease="1h"))

@@ -43,7 +43,7 @@ END
         install_python "$built"/drmq-*.whl
         cat >test_logins.py <<'END'
 import os, subprocess, sys
-DECLARE = 'import drmq; drmq.App().task(name="t", keep_result="1h")(lambda text: 1).schedule("s", "é", every="1d")'
+DECLARE = 'import drmq; drmq.App(queue="tasks").task(name="t", keep_result="1h")(lambda text: 1).schedule("s", "é", every="1d")'
 def test_logins(drmq_node):
     def login(user):
         return subprocess.check_output(f"drmqctl users add {user} --no-password >&2 && drmqctl acl allow {user} read,write "

@@ -14,7 +14,7 @@ load libraries
         ln -s "$built"/node/node_modules/{pg,@types} node_modules/
         "$built/node/node_modules/.bin/tsc" --noCheck --project node_modules/drmq --rootDir node_modules/drmq/src
         echo 'import { App } from "drmq"; import pg from "pg"; export const app = new App({ queue: "tasks", outbox: new pg.Pool() });' >shop.mjs
-        echo 'import drmq; app = drmq.App(outbox="")' >shop.py
+        echo 'import drmq; app = drmq.App(queue="tasks", outbox="")' >shop.py
         cat >test_both.py <<'END'
 import contextlib, os, subprocess, sys
 from postgres import Postgres

@@ -27,6 +27,15 @@ make_exceptions() {
                 tests/clients/outbox/{site_tasks,test_django,test_outbox,test_sqlalchemy}.py; do
                 except current "$file" "$(cat "$root/tests/upgrade/python-names.sed")" 'It uses private names, or the backport django-tasks.'
         done
+        for file in $(cd "$tree" && grep -rl --include='*.py' --include='*.bats' 'drmq\.App(' clients/python/tests tests/clients); do
+                [ "$file" = tests/clients/python.bats ] ||
+                        except current "$file" "$(cat "$root/tests/upgrade/python-steps.sed")" 'It takes the upgrade steps for an App.'
+        done
+        except current clients/python/tests/test_capture_run.py '/"needs App"/d' 'It expects that an App has no name by default.'
+        except current clients/python/tests/test_tasks.py 's/count("ids_per_task=True")/count("ids_per_task=False")/' \
+                'It expects the cure that a warning named.'
+        except current tests/clients/workers/test_variants.py 's/^def test_ids_that_several_tasks_share/def left_out_ids/' \
+                'It expects a warning of shared ids.'
 
         upgrade_node_programs
 

@@ -20,7 +20,7 @@ from waiting import until
 PROGRAMS = {
     "shop.py": """
 import drmq
-app = drmq.App(outbox="")
+app = drmq.App(queue="tasks", outbox="", ids_per_task=False)
 echo = app.task(name="echo", queue="shop", keep_result="1h")(lambda value: value)
 """,
     "shop.mjs": """

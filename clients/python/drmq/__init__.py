@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Background jobs on DRMQ, through the HTTP API of drmq-gateway."""
 
-from ._app import App, SentTask, Task
+from ._app import App
 from ._base.errors import (
     Error,
     GatewayError,
@@ -22,6 +22,8 @@ from ._jobs.job import Job, current_job
 from ._jobs.messages import NewJob
 from ._monitor import FailedJob, QueueCounts
 from ._queue import JobInfo, JobStatus, Queue, SentJob
+from ._sent_task import SentTask
+from ._task import Task
 from ._worker.worker import Worker
 
 __all__ = [

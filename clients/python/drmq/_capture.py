@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
-from ._app import App, Task
+from ._app import App
 from ._backlog import Backlog, Entry
 from ._base import threads
 from ._base.errors import Error, GatewayError, JobFailed, JobNotFound, PermanentFailure, Snooze
@@ -23,6 +23,7 @@ from ._jobs import event_loop
 from ._jobs.job import Job, TaskJob, current
 from ._jobs.messages import Capturing
 from ._queue import Queue
+from ._task import Task
 
 
 @dataclass(frozen=True)

@@ -64,7 +64,7 @@ def prune_schedules(target: str) -> int:
     log_to_stderr()
     try:
         if not app._schedules.app:
-            raise Error(f"{target} has no App(name=...), which marks its schedules")
+            raise Error(f"{target} has no option name, which marks its schedules")
         app._source(())  # this fails if the tasks have not been imported
         return 0 if app._schedules.reconcile(app.queue, [], prunes=True) else 1
     except (Error, ValueError) as error:

@@ -8,12 +8,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ._base.reason import describe
-from ._base.values import encode
+from ._base.values import encode, id_as_sent
 from ._batch import STARTER
 from ._jobs.job import REASON_BYTES_MAX, Job
 from ._jobs.messages import Capturing, NewJob, message_of
 from ._worker.letters import DEAD_TYPE, Callbacks, Message, callback_for
-lazy from ._app import App, Task
+lazy from ._app import App
+lazy from ._task import Task
 
 
 @dataclass(frozen=True)
@@ -94,6 +95,8 @@ class OnDead:
         else:
             args, kwargs = self._app._codec.pack(dead.args), self._app._codec.pack(dead.kwargs)
         facts = {name: value for name, value in vars(dead).items() if name not in ("task", "args", "kwargs")}
+        if dead.own_id and self._app._ids_per_task:
+            facts["own_id"] = f"{dead.task}:{dead.own_id}"
         return facts | {"job": encode({"task": dead.task, "args": args, "kwargs": kwargs})}
 
     def _unpack(self, value: dict[str, Any]) -> DeadJob:
@@ -102,5 +105,6 @@ class OnDead:
         with contextlib.suppress(Exception):  # invalid arguments may be the reason why the job is dead
             task, first = self._app.tasks.get(data["task"]), value.get("first", 0)
             args, kwargs = task._arguments(data, first) if task else self._app._codec.unpack([args, kwargs])
-        facts = {name: value[name] for name in ("error", "attempts", "queue", "id", "own_id")}
-        return DeadJob(data["task"], args, kwargs, **facts)
+        facts = {name: value[name] for name in ("error", "attempts", "queue", "id")}
+        own_id = id_as_sent(value["own_id"], data["task"], self._app._ids_per_task)
+        return DeadJob(data["task"], args, kwargs, own_id=own_id, **facts)

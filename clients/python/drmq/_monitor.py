@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 from ._base.errors import Error, GatewayError
 from ._base.log import log
+from ._base.values import id_as_sent
 lazy from ._queue import Queue
 
 PAGE_MAX = 1000
@@ -87,13 +88,13 @@ def counts(queue: Queue) -> QueueCounts:
     return QueueCounts(row["due"], row["delayed"] - row["retrying"], row["leased"], row["retrying"], dead)
 
 
-def failed_job(letter: dict[str, Any]) -> FailedJob:
+def failed_job(queue: Queue, letter: dict[str, Any]) -> FailedJob:
     data = None
     with contextlib.suppress(ValueError, RecursionError):
         data = json.loads(letter.get("value") or "")
     return FailedJob(
         "{partition}:{offset}".format_map(letter["origin"]),
-        letter.get("id"),
+        id_as_sent(letter.get("id"), letter.get("task"), queue._ids_per_task),
         letter.get("task"),
         data,
         letter.get("error") or letter.get("stderr") or letter["reason"],
@@ -108,7 +109,7 @@ def failed(queue: Queue, limit: int) -> list[FailedJob]:
     jobs, cursor = list[FailedJob](), ""
     while len(jobs) < limit:
         page = letters(queue, f"limit={min(PAGE_MAX, limit - len(jobs))}{cursor}")
-        jobs += map(failed_job, page.get("dead_letters", []))
+        jobs += (failed_job(queue, letter) for letter in page.get("dead_letters", []))
         if not page.get("next_cursor"):
             break
         cursor = f"&cursor={quote(page['next_cursor'], safe='')}"

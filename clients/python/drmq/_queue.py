@@ -330,6 +330,7 @@ class Queue:
         self._result_group = group  # None leaves the choice to the broker
         self._declared_group = group  # for a new topic; the default group of a sender is only a guess
         self._only_sends = True
+        self._ids_per_task = False  # an app sets it for its queues
         self._own_gateway = default_gateway(url, default_token(token, token_file), ca)
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
         test = os.environ.get(TEST_URL)

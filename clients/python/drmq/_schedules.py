@@ -23,12 +23,17 @@ CHECK_SECONDS = 60.0  # a gateway can hide a short outage of its brokers
 PRUNE = "run the worker's command with --prune-schedules"
 
 
+def check_name(app: str, cure: str = "") -> None:
+    if not re.fullmatch("[A-Za-z0-9_-]{1,64}", app):
+        raise ValueError(
+            f"The name of an App must be 1 to 64 letters, digits, dashes or underscores, not {app!r}{cure}"
+        )
+
+
 class Schedules:
     """It holds only plain values, because the parent process of drmq-tasks gets a copy."""
 
     def __init__(self, app: str | None, group: str | None) -> None:
-        if app is not None and not re.fullmatch("[A-Za-z0-9_-]{1,64}", app):
-            raise ValueError(f"The name of an App must be 1 to 64 letters, digits, dashes or underscores, not {app!r}")
         self.app, self._group = app, group
         self._wanted: dict[str, tuple[str, dict[str, Any]]] = {}  # the queue, and the arguments of Queue.schedule
 
@@ -41,7 +46,8 @@ class Schedules:
         if not isinstance(cron, str | None) or not isinstance(zone, str | None):
             raise TypeError('cron and zone must be strings, such as "0 3 * * *" and "Europe/Berlin"')
         if self.app is None:
-            raise ValueError("A scheduled task needs App(name=...), which marks the schedules of this app")
+            raise ValueError("A scheduled task needs the option name, which marks the schedules of this app")
+        check_name(self.app, ". A scheduled task needs one, so pass App(name=...)")
         interval = None if every is None else f"{milliseconds('every', every, 1000)}ms"
         return {"cron": cron, "zone": zone, "every": interval, "no_overlap": bool(no_overlap)}
 
@@ -63,7 +69,7 @@ class Schedules:
                 known.add(owner[:64])
                 log.warning(
                     "Job %s is from a schedule of app %r, but this worker runs %s. Give each app its own queue with "
-                    "App(queue=...)",
+                    "App(QUEUE)",
                     job,
                     owner[:64],
                     f"app {self.app!r}" if self.app else "an app without a name",

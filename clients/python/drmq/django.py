@@ -32,6 +32,8 @@ from ._jobs.messages import Capturing, NewJob
 from ._jobs.soft_timeout import limited
 from ._outbox import sending
 from ._queue import JobInfo, Queue, SentJob
+from ._sent_task import SentTask
+from ._task import Task
 from ._worker.source import Source
 
 __all__ = ["Backend", "app"]
@@ -115,26 +117,26 @@ class TransactionalQueue(Queue):
         new = [job if isinstance(job, NewJob) else NewJob(job) for job in jobs]
         ids, statements = sending.prepare(self, self.name, new)
         commit = sending.insert(connection, self.name, statements)
-        sent: _app.SentTask[Any] = _app.SentTask(self, "", False, _commit=commit)
+        sent: SentTask[Any] = SentTask(self, "", False, _commit=commit)
         return list(self._app._in_outbox(sent, new, ids))
 
 
-class Sender(_app.Task[..., Any]):
+class Sender(Task[..., Any]):
     """Sends a task of Django. Its before_send hooks may read the request's connection, for example for a tenant."""
 
     def _call_hook(self, hook: Callable[[], object]) -> object:
         return with_orm(lambda: hook())  # sync_to_async would reject an async hook
 
-    def _check_shared_ids(self) -> None:
-        """Its ids are random."""
-
 
 class DjangoApp(_app.App):
     """Its tasks are imported by name when their first job arrives."""
 
+    _is_named_after_queue = False  # a name makes workers import the module `tasks` of each installed app
+
     def __init__(self, backend: Backend) -> None:
         options = backend.options
-        super().__init__(**{name: options[name] for name in APP_OPTIONS & options.keys()})
+        given = {name: options[name] for name in APP_OPTIONS & options.keys()}
+        super().__init__(given.pop("queue", "tasks"), **given)
         self._settings["timeout"] = options.get("send_timeout", SEND_TIMEOUT)
         self._outbox = backend._connect if options.get("outbox") else None
         self._backend, self._has_warned = backend, False
@@ -209,7 +211,7 @@ class DjangoApp(_app.App):
         limits, callbacks = self._limits_for(names), self._on_dead.callbacks(loads_tasks=True)
         return Source(queue._gateway, queue.group, dict.fromkeys(names, most), limits, min(attempts), callbacks)
 
-    def _find(self, name: str) -> _app.Task[..., Any]:
+    def _find(self, name: str) -> Task[..., Any]:
         if name not in self.tasks and name != STARTER:
             try:
                 task = find(name)
@@ -220,7 +222,7 @@ class DjangoApp(_app.App):
                 return self._backend._run(task, current_job(), list(args), kwargs)
 
             policy = self._policy._replace(soft_timeout_ms=None)  # Backend._run knows whether the task is async
-            self.tasks[name] = _app.Task(self, run, name, task.queue_name, policy, {})
+            self.tasks[name] = Task(self, run, name, task.queue_name, policy, {})
         return super()._find(name)
 
 

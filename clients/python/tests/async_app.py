@@ -11,7 +11,7 @@ from typing import Any
 import drmq
 from support import note
 
-app = drmq.App()
+app = drmq.App("tasks")
 request: ContextVar[str | None] = ContextVar("request", default=None)
 ends: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
 opened: dict[str, Any] = {}

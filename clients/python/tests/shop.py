@@ -16,7 +16,7 @@ from support import lines, note, until
 if "drmq._child" in sys.modules:
     logging.config.dictConfig({"version": 1})  # this disables all loggers that exist
 
-app = drmq.App()
+app = drmq.App("tasks")
 numbers = drmq.Queue("numbers", url="http://127.0.0.1:1")
 ballast: list[bytes] = []
 

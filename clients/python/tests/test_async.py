@@ -61,7 +61,7 @@ def test_hooks_and_handlers_share_a_loop_and_a_context(
 @pytest.mark.usefixtures("drmq_node")
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_coroutine_that_blocks_holds_up_only_its_thread(is_async: bool) -> None:
-    app, barrier = drmq.App(), threading.Barrier(3, timeout=WAIT)
+    app, barrier = drmq.App("tasks"), threading.Barrier(3, timeout=WAIT)
 
     @app.task(attempts=1)
     async def meet(_: int) -> None:
@@ -82,7 +82,7 @@ def test_a_coroutine_that_blocks_holds_up_only_its_thread(is_async: bool) -> Non
 
 
 def test_every_kind_of_send_awaits_its_hook(drmq_capture: Capture) -> None:
-    app, tasks = drmq.App(), []
+    app, tasks = drmq.App("tasks"), []
     task: Any = app.task(lambda _: None)
 
     @app.before_send
@@ -118,7 +118,7 @@ def failing(monkeypatch: pytest.MonkeyPatch) -> list[threading.Thread]:
 
 
 def test_an_outage_leaves_the_pool_free_and_cancelled_calls_end(drmq_node: TemporaryNode, failing: list[Any]) -> None:
-    app = drmq.App(timeout=2 * WAIT)
+    app = drmq.App("tasks", timeout=2 * WAIT)
     task, queue = app.task(lambda: None), app.queue("tasks")
     job = queue.send("before")
     drmq_node.kill()
@@ -154,7 +154,7 @@ VIEWS = """if True:
     django.conf.settings.configure(TASKS={"default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["tasks"]}})
     import django.tasks, drmq.django
 
-    app = drmq.django.app() if sys.argv[2] == "django" else drmq.App()
+    app = drmq.django.app() if sys.argv[2] == "django" else drmq.App("tasks")
     mail = app.task(name="mail")(lambda _: None)
     if sys.argv[2] == "async hook":
         app.before_send(lambda name, headers: asyncio.sleep(0))
@@ -194,7 +194,7 @@ def test_a_view_that_does_not_await_its_send_stores_the_job(call: str, kind: str
 def test_a_send_that_is_cancelled_during_its_hook_is_reported(
     drmq_capture: Capture, caplog: pytest.LogCaptureFixture
 ) -> None:
-    app = drmq.App()
+    app = drmq.App("tasks")
 
     @app.before_send
     async def hook(name: str, headers: dict[str, str]) -> None:
@@ -223,7 +223,7 @@ def test_a_cancelled_wait_frees_its_thread(drmq_node: TemporaryNode, monkeypatch
 
 
 def test_a_hook_may_return_an_asyncio_task(drmq_capture: Capture) -> None:
-    app, audits = drmq.App(), []
+    app, audits = drmq.App("tasks"), []
     task: Any = app.task(lambda: None)
 
     @app.before_send

@@ -14,7 +14,7 @@ import drmq
 from drmq.testing import Capture
 from support import WAIT, until
 
-app = drmq.App(queues=["bulk"])
+app = drmq.App("tasks", queues=["bulk"])
 
 
 @app.task(name="note", keep_result="1h")
@@ -73,7 +73,7 @@ def test_ids_and_results(drmq_capture: Capture) -> None:
 
 
 def test_hooks(drmq_capture: Capture) -> None:
-    own = drmq.App()
+    own = drmq.App("tasks")
     task = own.task(name="t")(lambda: note.chain(1))
 
     @own.around_job
@@ -92,7 +92,7 @@ def test_hooks(drmq_capture: Capture) -> None:
 
 
 def test_async_tests_share_their_loop(drmq_capture: Capture) -> None:
-    @drmq.App().task(keep_result="1h")
+    @drmq.App("tasks").task(keep_result="1h")
     async def loop() -> int:
         return id(asyncio.get_running_loop())
 
@@ -136,12 +136,12 @@ def test_a_django_test_keeps_its_transaction(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "text, call",
     {
-        "needs App": lambda: app.task(cron="* * * * *"),
+        "needs one, so pass": lambda: drmq.App("shop.mail").task(cron="* * * * *"),
         "either cron": lambda: app.task(no_overlap=True),
         "have a zone": lambda: app.task(every="1h", zone="UTC"),
-        "without arguments": lambda: drmq.App(name="a").task(every="1h")(lambda user: None),
-        "1 to 64": lambda: drmq.App(name="a.b"),
-        "list of names": lambda: drmq.App(queues="bulk"),
+        "without arguments": lambda: drmq.App("tasks", name="a").task(every="1h")(lambda user: None),
+        "1 to 64": lambda: drmq.App("tasks", name="a.b"),
+        "list of names": lambda: drmq.App("tasks", queues="bulk"),
         "not declared": lambda: note.options(queue="bluk"),
         "yields once": lambda: app.around_job(lambda job: iter([])),
     }.items(),
@@ -153,7 +153,7 @@ def test_wrong_definitions(text: str, call: Any) -> None:
 
 @pytest.mark.parametrize("fixture", ["drmq_capture", "drmq_node"])
 def test_a_capture_reports_and_cancels_as_a_node_does(fixture: str, request: pytest.FixtureRequest) -> None:
-    server, app, seen = request.getfixturevalue(fixture), drmq.App(ids_per_task=True), []
+    server, app, seen = request.getfixturevalue(fixture), drmq.App("tasks"), []
 
     @app.task(keep_result="1h", attempts=2, backoff="1ms")
     def export(how: str) -> str:
@@ -189,7 +189,7 @@ def test_a_capture_reports_and_cancels_as_a_node_does(fixture: str, request: pyt
 
 
 def test_a_capture_knows_the_jobs_of_the_outbox(drmq_capture: Capture) -> None:
-    task = drmq.App(outbox="dbname=unused").task(keep_result="1h")(lambda n: n).options(connection=object())
+    task = drmq.App("tasks", outbox="dbname=unused").task(keep_result="1h")(lambda n: n).options(connection=object())
     jobs = [*task.send_many([1, 2]), task.options(id="own").send(3)]
     assert jobs[0].cancel() and task.job(jobs[1].id).status().state == "ready"
     drmq_capture.run()
@@ -199,7 +199,7 @@ def test_a_capture_knows_the_jobs_of_the_outbox(drmq_capture: Capture) -> None:
 @pytest.mark.parametrize("is_async", [False, True])
 def test_only_what_hooks_have_set_is_undone(drmq_capture: Capture, is_async: bool) -> None:
     """Django keeps the active language and time zone in a Local."""
-    app, local = drmq.App(), pytest.importorskip("asgiref.local").Local()
+    app, local = drmq.App("tasks"), pytest.importorskip("asgiref.local").Local()
     cache, tenant = ContextVar("cache", default=0), ContextVar("tenant", default="")
 
     def before(job: drmq.Job) -> None:

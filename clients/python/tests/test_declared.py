@@ -22,7 +22,7 @@ def test_only_a_known_group_is_declared_and_only_on_a_new_topic(drmq_node: Tempo
     drmq.Queue("named", group="billing").send(1)
     with (queue := drmq.Queue("served")).worker(print):
         queue.send(1)
-    task = (app := drmq.App()).task(name="task", queue="tasks")(lambda: None)
+    task = (app := drmq.App("tasks")).task(name="task", queue="tasks")(lambda: None)
     with app.worker():
         task.send()
     groups = [described(topic, "group")[0] for topic in ("guessed", "named", "served", "tasks")]
@@ -52,7 +52,7 @@ def test_a_schedule_that_disappears_without_a_failed_request_is_reported(
     drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("drmq._schedules.CHECK_SECONDS", 0)
-    app = drmq.App(name="shop", queue="shop")
+    app = drmq.App("shop")
     app.task(name="cleanup", every="1d")(lambda: None)
     with app.worker():
         until(lambda: "shop.cleanup" in ctl("schedules list"))

@@ -12,7 +12,7 @@ from support import WAIT, ctl, until
 
 
 def test_expired_jobs_say_so_and_never_run(drmq_node: TemporaryNode) -> None:
-    app, ran = drmq.App(), []
+    app, ran = drmq.App("tasks"), []
     brief = app.task(name="brief", expires="1ms", keep_result="1h")(lambda n: ran.append(n))
     after = app.task(name="after")(lambda batch: ran.append(f"{batch.failed} failed"))
     sent = brief.options(id="a").send(1)
@@ -38,7 +38,7 @@ def test_expired_jobs_say_so_and_never_run(drmq_node: TemporaryNode) -> None:
 
 
 def test_a_job_that_runs_at_its_expiry_may_finish_but_is_not_retried(drmq_node: TemporaryNode) -> None:
-    app, release = drmq.App(), threading.Event()
+    app, release = drmq.App("tasks"), threading.Event()
     witness = app.task(name="witness", queue="unserved")(lambda: None)
 
     @app.task(backoff="1h")
@@ -66,7 +66,7 @@ def test_a_job_that_runs_at_its_expiry_may_finish_but_is_not_retried(drmq_node: 
 
 
 def test_start_times_and_expiries_of_chained_jobs(drmq_node: TemporaryNode) -> None:
-    app, noon = drmq.App(), datetime(2100, 1, 1, 12, tzinfo=timezone(timedelta(hours=2)))
+    app, noon = drmq.App("tasks"), datetime(2100, 1, 1, 12, tzinfo=timezone(timedelta(hours=2)))
     later = app.task(name="later", queue="later")(lambda: None)
 
     @app.task(keep_result="1h")

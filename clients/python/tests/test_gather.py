@@ -14,7 +14,7 @@ from support import WAIT
 if os.environ.get("DJANGO"):
     importlib.import_module("django.db")
 
-app = drmq.App()
+app = drmq.App("tasks")
 if os.environ.get("HOOK"):
     app.before_job(lambda job: asyncio.sleep(0))
 tasks: dict[str, asyncio.Future[Any]] = {}

@@ -60,14 +60,14 @@ WORKING: list[Any] = [
 
 @pytest.mark.parametrize("function", [plain, asynchronous, IDLE[0]])
 def test_a_generator_task_fails(drmq_capture: Capture, function: Any) -> None:
-    drmq.App().task(function).send(1)
+    drmq.App("tasks").task(function).send(1)
     with pytest.raises(drmq.PermanentFailure, match="has not run"):
         drmq_capture.run()
 
 
 @pytest.mark.parametrize("function", WORKING)
 def test_a_task_may_return_a_generator(drmq_capture: Capture, function: Any) -> None:
-    drmq.App().task(function).send(1)
+    drmq.App("tasks").task(function).send(1)
     assert len(drmq_capture.run()) == 1
 
 
@@ -75,7 +75,7 @@ def test_a_returned_generator_gets_one_warning(drmq_capture: Capture, caplog: py
     def rows() -> Iterator[int]:
         yield 1
 
-    drmq.App().task(lambda _: rows()).send_many([1, 2])
+    drmq.App("tasks").task(lambda _: rows()).send_many([1, 2])
     assert len(drmq_capture.run()) == 2 and caplog.text.count("has not run") == 1
 
 
@@ -115,20 +115,20 @@ def hiding(function: Any) -> Any:
 def test_a_job_never_runs_another_function(
     drmq_capture: Capture, caplog: pytest.LogCaptureFixture, functions: Any
 ) -> None:
-    first, second = map(drmq.App().task, functions)
+    first, second = map(drmq.App("tasks").task, functions)
     assert "Two functions have the task name" in caplog.text
     with pytest.raises(ValueError, match="another function has taken its name"):
         first.options(delay=1).send()
     second.send()
     assert (first(), second(), len(drmq_capture.jobs)) == ("a", "b", 1)
-    scheduled = drmq.App(name="shop").task(every="1h")
+    scheduled = drmq.App("tasks", name="shop").task(every="1h")
     scheduled(functions[0])
     with pytest.raises(ValueError, match="already used by a scheduled function"):
         scheduled(functions[1])
 
 
 def test_a_factory_may_run_again_with_new_objects(drmq_capture: Capture, caplog: pytest.LogCaptureFixture) -> None:
-    app = drmq.App(name="shop")
+    app = drmq.App("tasks", name="shop")
 
     class Site:
         def __init__(self) -> None:
@@ -145,7 +145,7 @@ def test_a_factory_may_run_again_with_new_objects(drmq_capture: Capture, caplog:
 def test_a_task_may_be_defined_again(
     drmq_capture: Capture, caplog: pytest.LogCaptureFixture, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    app, file = drmq.App(name="shop"), tmp_path / "again.py"
+    app, file = drmq.App("tasks", name="shop"), tmp_path / "again.py"
     monkeypatch.setitem(sys.modules, "again_app", types.SimpleNamespace(app=app))
     monkeypatch.syspath_prepend(tmp_path)
     source = "from again_app import app\n@app.task(every='1h')\ndef work(): return {}\n"
@@ -162,7 +162,7 @@ def test_a_task_may_be_defined_again(
 
 @pytest.mark.parametrize("name", ["self", "cls", "function", "args", "kwargs", "task", "job", "name", "data", "queue"])
 def test_any_name_can_be_a_keyword_argument(drmq_capture: Capture, name: str) -> None:
-    app, named, seen = drmq.App(), {name: 1}, []
+    app, named, seen = drmq.App("tasks"), {name: 1}, []
 
     @app.task(soft_timeout="10min")
     def note(*_: object, **given: int) -> None:

@@ -19,14 +19,14 @@ def test_wrong_options_fail_at_once(drmq_capture: Capture) -> None:
             drmq.Queue("q").send(1, **wrong)
     for wrong in {"rate": 10}, {"rate": "0/s"}, {"concurrency": 1.5}, {"concurrency": -1}:
         with pytest.raises(ValueError, match="must"):
-            drmq.App().queue("q", **wrong)
+            drmq.App("tasks").queue("q", **wrong)
     for wrong in "5", -1, "31d":
         with pytest.raises(ValueError, match="Snooze"):
             drmq.Snooze(wrong)
 
 
 def test_a_capture_and_a_process_pool_pass_a_snooze_on(drmq_capture: Capture) -> None:
-    @drmq.App().task
+    @drmq.App("tasks").task
     def poll() -> None:
         raise drmq.Snooze(drmq.current_job().snoozes)
 
@@ -45,7 +45,7 @@ def test_a_snooze_is_no_error_in_a_trace(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_a_snooze_keeps_a_batch_open_and_the_last_attempt(drmq_node: TemporaryNode) -> None:
-    app = drmq.App()
+    app = drmq.App("tasks")
 
     @app.task(attempts=2, backoff="1ms")
     async def poll(_: int) -> list[int]:
@@ -59,7 +59,7 @@ def test_a_snooze_keeps_a_batch_open_and_the_last_attempt(drmq_node: TemporaryNo
 
 
 def test_a_task_sends_or_chains_its_own_next_run(drmq_node: TemporaryNode) -> None:
-    app, runs = drmq.App(ids_per_task=True), list[int]()
+    app, runs = drmq.App("tasks"), list[int]()
 
     @app.task
     def tick(n: int) -> None:
@@ -90,7 +90,7 @@ def test_a_result_is_found_after_the_cluster_has_forgotten_the_replaced_position
 
 
 def test_a_limit_holds_for_one_queue_until_it_is_0(drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture) -> None:
-    app = drmq.App()
+    app = drmq.App("tasks")
     mail, other = (app.task(name=name, queue=name, keep_result="1h")(lambda: 1) for name in ("mail", "other"))
     for name in "mail", "misspelled":
         app.queue(name, rate="1/h")
@@ -105,7 +105,7 @@ def test_a_limit_holds_for_one_queue_until_it_is_0(drmq_node: TemporaryNode, cap
 
 
 def test_replacing_another_task_logs_a_warning(drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture) -> None:
-    for app, warnings in (drmq.App(ids_per_task=True), 0), (drmq.App(), 1):
+    for app, warnings in (drmq.App("tasks"), 0), (drmq.App("tasks", ids_per_task=False), 1):
         charge, mail = (app.task(name=name)(lambda: 1) for name in ("charge", "mail"))
         for task in charge, mail, mail:
             task.options(id=42, replace=True).send()

@@ -26,7 +26,7 @@ from support import WAIT
 if TYPE_CHECKING:
     from fractions import Fraction
 
-app = drmq.App()
+app = drmq.App("tasks")
 NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
 
 
@@ -120,7 +120,12 @@ def test_a_called_task_gets_copies_and_its_jobs_are_recorded(drmq_capture: Captu
 def test_rows_for_the_outbox_are_recorded(drmq_capture: Capture) -> None:
     def pack(item: Item) -> None: ...
 
-    sent = drmq.App(outbox="dbname=unused").task(pack).options(connection=object(), id="a").send(Item(1))
+    sent = (
+        drmq.App("tasks", outbox="dbname=unused", ids_per_task=False)
+        .task(pack)
+        .options(connection=object(), id="a")
+        .send(Item(1))
+    )
     with pytest.raises(drmq.JobNotFound, match="runs no jobs"):
         sent.result(0)
     assert [(job.how, job.args, job.options["dedup_id"]) for job in drmq_capture.jobs] == [("outbox", [Item(1)], "a")]
@@ -136,7 +141,7 @@ def test_a_frozendict_is_accepted_like_a_dict(drmq_capture: Capture) -> None:
     def stock(items: dict[str, Item] | None, shelf: Shelf) -> Any:
         return items, shelf
 
-    items, task = frozendict(a=Item(1)), drmq.App().task(stock)
+    items, task = frozendict(a=Item(1)), drmq.App("tasks").task(stock)
     given, shelf = task(items, Shelf(items, frozendict(n=1)))  # type: ignore[arg-type]
     assert (given, shelf) == ({"a": Item(1)}, Shelf(items, frozendict(n=1)))
     assert [*map(type, (given, shelf.items, shelf.notes))] == [dict, frozendict, frozendict]

@@ -230,7 +230,7 @@ def test_a_worker_finds_its_app_and_its_tasks_under_lazy_imports(
 ) -> None:
     Path("entry.py").write_text(imports)
     Path("crash.py").write_text("import os; os.abort()")
-    Path("base.py").write_text("import drmq; app = drmq.App()")
+    Path("base.py").write_text("import drmq; app = drmq.App('tasks')")
     Path("model.py").write_text("import dataclasses\n@dataclasses.dataclass\nclass Box: size: int")
     Path("work.py").write_text("""if True:
         from base import app
@@ -315,7 +315,7 @@ def test_a_worker_in_the_applications_own_process_warns_if_that_is_process_1(drm
 
 LIMITED = """import asyncio, os, time, drmq
 from support import lines, note, until
-app = drmq.App()
+app = drmq.App("tasks")
 def hang():
     note("hung", os.getpid())
     until(lambda: drmq.current_job().cancelled)

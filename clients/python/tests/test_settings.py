@@ -111,7 +111,7 @@ def test_no_random_text_is_quoted_in_an_error() -> None:
 @pytest.mark.parametrize("value", ["mysql://a:SECRET@h/d", "sqlite://", "shop", "postgresql://a:b@SECRET@h", True, b""])
 def test_an_outbox_that_can_never_work_fails_at_once(value: Any) -> None:
     with pytest.raises((TypeError, ValueError), match="The option outbox") as raised:
-        drmq.App(outbox=value)
+        drmq.App("tasks", outbox=value)
     assert "SECRET" not in str(raised.value)
 
 
@@ -127,12 +127,12 @@ def test_an_outbox_that_can_never_work_fails_at_once(value: Any) -> None:
 def test_a_worker_with_an_invalid_outbox_does_not_start(
     start: Callable[..., subprocess.Popen[bytes]], value: str, text: str
 ) -> None:
-    Path("invalid.py").write_text(f"import drmq\napp = drmq.App(outbox={value!r})\napp.task(lambda: None)")
+    Path("invalid.py").write_text(f"import drmq\napp = drmq.App('tasks', outbox={value!r})\napp.task(lambda: None)")
     for option in "--processes=1", "--outbox=forward":
         assert start("-m", "drmq", "invalid", option).wait(WAIT) == 1
     assert (log := Path("log").read_text()).count(text) == 2 and SECRET not in log
     with pytest.raises(ValueError, match=text):
-        drmq.App(outbox=value).worker()
+        drmq.App("tasks", outbox=value).worker()
 
 
 @pytest.mark.parametrize(
@@ -147,7 +147,7 @@ def test_a_worker_with_an_invalid_outbox_does_not_start(
     ],
 )
 def test_a_failure_to_connect_shows_no_password(form: str, port: int) -> None:
-    app = drmq.App(outbox=form.format(secret=SECRET, port=port))
+    app = drmq.App("tasks", outbox=form.format(secret=SECRET, port=port))
     with pytest.raises((psycopg.OperationalError, drmq.Error)) as raised:
         assert app._outbox
         app._outbox()
@@ -170,7 +170,7 @@ def test_a_failure_to_connect_shows_no_password(form: str, port: int) -> None:
 def test_a_failed_request_shows_no_token(name: str, form: str, port: int) -> None:
     options: Any = {"url": f"http://127.0.0.1:{port}", name: form.format(secret=SECRET, port=port)}
     with pytest.raises((ValueError, drmq.GatewayError)) as raised:
-        drmq.App(**options).ping()
+        drmq.App("tasks", **options).ping()
     assert SECRET not in "".join(traceback.format_exception(raised.value)) + repr(raised.value)
 
 
@@ -178,5 +178,9 @@ def test_the_queue_of_an_app() -> None:
     app = drmq.App(queue="shop")
     assert [app.task(lambda: 1).queue, app.task(name="mail", queue="tasks")(lambda: 1).queue] == ["shop", "tasks"]
     assert app.queue("other").name == "other"
+    assert [app.name, drmq.App("shop.mail").name, drmq.App("mail", name="shop").name] == ["shop", "shop.mail", "shop"]
+    for name in None, "shop":
+        with pytest.raises(TypeError, match='queue="tasks", ids_per_task=False'):
+            drmq.App(name=name)
     with pytest.raises(ValueError, match="queue's name"):
-        drmq.App(queue="a b")
+        drmq.App("a b")

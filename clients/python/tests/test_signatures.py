@@ -59,7 +59,7 @@ def plain(user: User, order: int) -> object:
     ],
 )
 def test_a_decorator_supplies_an_argument(drmq_capture: Capture, function: Any, value: object) -> None:
-    task = drmq.App().task(function)
+    task = drmq.App("tasks").task(function)
     task.send(value)
     assert drmq_capture.jobs[0].args == [value]
     assert task(value) == task(order=value) == (User(1), value)
@@ -81,7 +81,7 @@ def test_a_decorator_supplies_an_argument(drmq_capture: Capture, function: Any, 
 def test_an_argument_that_only_a_decorator_could_supply_gets_one_warning(
     drmq_capture: Capture, caplog: pytest.LogCaptureFixture, function: Any, args: list[Any], missing: list[str]
 ) -> None:
-    task = drmq.App().task(name="ship")(function)
+    task = drmq.App("tasks").task(name="ship")(function)
     for copy in task, task.options(priority=1):
         copy.send(*args)
     assert [text.split(". ")[0].removeprefix("Task ship gets no value for ") for text in caplog.messages] == missing
@@ -102,7 +102,7 @@ def test_an_enum_that_arrives_as_a_plain_value_gets_one_warning(
     def paint(colour: Colour, sizes: list[Size] | None = None) -> object:
         return [type(one) for one in (colour, *(sizes or ()))]
 
-    app = drmq.App()
+    app = drmq.App("tasks")
     if is_registered:
         app.register_type("colour", Colour, lambda colour: colour.value, Colour)
         app.register_type("size", Size, int, Size)
@@ -113,7 +113,7 @@ def test_an_enum_that_arrives_as_a_plain_value_gets_one_warning(
 
 
 def test_unquoted_annotations_may_name_later_or_missing_classes(drmq_capture: Capture) -> None:
-    names: dict[str, Any] = {"app": drmq.App(), "dataclass": dataclass, "leading": leading, "__name__": __name__}
+    names: dict[str, Any] = {"app": drmq.App("tasks"), "dataclass": dataclass, "leading": leading, "__name__": __name__}
     exec(
         """if True:
         @app.task

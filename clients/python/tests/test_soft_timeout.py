@@ -13,7 +13,7 @@ import drmq
 from drmq.testing import TemporaryNode
 from support import until
 
-app = drmq.App()
+app = drmq.App("tasks")
 task = app.task(soft_timeout="300ms", attempts=2, backoff="1ms", keep_result="1h")
 seen: list[Any] = []
 app.before_job(lambda job: seen.append(job.is_last_attempt))

@@ -23,7 +23,7 @@ from support import WAIT, ctl, until, values
 
 @pytest.fixture
 def app(drmq_node: TemporaryNode) -> drmq.App:
-    return drmq.App()
+    return drmq.App("tasks")
 
 
 @dataclass
@@ -128,7 +128,7 @@ def test_another_user_declares_a_schedule_that_differs_only_in_its_result(
     drmq_node: TemporaryNode, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def declare(user: str, keep: str | None, argument: int = 1) -> bool:
-        app = drmq.App(url=drmq_node.url, token=tokens[user])
+        app = drmq.App("tasks", url=drmq_node.url, token=tokens[user])
         app.task(name="daily", keep_result=keep)(lambda _: None).schedule("s", argument, every="100d")
         return "drmq-keep-result-ms" in ctl("export")
 
@@ -149,7 +149,7 @@ def test_another_user_declares_a_schedule_that_differs_only_in_its_result(
 
 
 def test_tasks_retry_for_about_a_day() -> None:
-    policy = drmq.App().task(lambda: None)._policy
+    policy = drmq.App("tasks").task(lambda: None)._policy
     assert 21 < sum(policy.delay_ms(n, OSError()) or 0 for n in range(1, policy.attempts or 0)) / 3_600_000 < 27
 
 
@@ -258,7 +258,7 @@ def test_sends_without_an_id_evict_no_ids() -> None:
 
 
 def test_a_task_never_returns_the_result_of_another(drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture) -> None:
-    for app in drmq.App(), drmq.App(ids_per_task=True):
+    for app in drmq.App("tasks", ids_per_task=False), drmq.App("shop"):
         charge = app.task(name='ch"ärge', keep_result="1h")(lambda: "charged")
         ship = app.task(name="ship", keep_result="1h")(lambda: "shipped")
         early = ship.job("order-42")
@@ -272,7 +272,7 @@ def test_a_task_never_returns_the_result_of_another(drmq_node: TemporaryNode, ca
                         job.result(WAIT)
                 else:
                     assert job.result(WAIT) == "shipped"
-    assert not second.duplicate and caplog.text.count("ids_per_task=True") == 1
+    assert not second.duplicate and caplog.text.count("remove ids_per_task=False") == 1
     info = early.info()
     assert (info.state, info.attempts, info.task) == ("done", 1, "ship") and info.worker and info.ended_at
     with pytest.raises(drmq.JobNotFound):
@@ -296,7 +296,7 @@ def test_a_first_send_creates_a_queue_or_says_how(drmq_node: TemporaryNode) -> N
     drmq.Queue("mail", token=token).send(1)
     assert "acked" in ctl("topics describe mail")
     ctl("acl allow app read --topic x")
-    queue = drmq.App(token=token).queue("x")
+    queue = drmq.App("tasks", token=token).queue("x")
     queue._is_exempt = True  # the fixture would drop the token
     with pytest.raises(drmq.GatewayError, match="drmqctl topics create x --partitions 1 --cleanup acked"):
         queue.send(1)
@@ -394,7 +394,7 @@ def test_jobs_and_batches_can_be_cancelled(app: drmq.App) -> None:
 
     alert = app.task(name="alert")(lambda batch: failed.append(batch.failed))
     waiting = work.options(id="a").send(-2)
-    with pytest.raises(drmq.NoResult, match="belongs to task work"):
+    with pytest.raises(drmq.JobNotFound):
         alert.job("a").cancel()
     with pytest.raises(drmq.JobNotFound):
         work.job("b").cancel()
@@ -412,7 +412,7 @@ def test_jobs_and_batches_can_be_cancelled(app: drmq.App) -> None:
 def test_a_wait_for_a_result_has_its_own_timeout() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        app = drmq.App(url=f"http://127.0.0.1:{closed.getsockname()[1]}", timeout="1h")
+        app = drmq.App("tasks", url=f"http://127.0.0.1:{closed.getsockname()[1]}", timeout="1h")
         task = app.task(name="any")(lambda: None)
         for id in "0:0", "invoice-4711":
             with pytest.raises(drmq.GatewayError):
@@ -444,7 +444,7 @@ def is_known(job: drmq.SentJob) -> bool:
 
 @pytest.mark.parametrize("ids_per_task", [False, True])
 def test_an_id_can_be_a_number_or_a_uuid(drmq_node: TemporaryNode, ids_per_task: bool) -> None:
-    app = drmq.App(ids_per_task=ids_per_task)
+    app = drmq.App("tasks", ids_per_task=ids_per_task)
     echo = app.task(name="echo", keep_result="1h")(lambda value: value)
     chain = app.task(name="chain", keep_result="1h")(lambda: echo.options(id=5).chain(5))
     with app.worker():
@@ -456,6 +456,33 @@ def test_an_id_can_be_a_number_or_a_uuid(drmq_node: TemporaryNode, ids_per_task:
             assert drmq.Queue("plain").send(1, id=id).id == drmq.Queue("plain").job(id).info().job
         chain.send().result(WAIT)
         until(lambda: is_known(echo.job(5)))
+
+
+def test_a_job_with_a_bare_id_is_found_and_runs_once(drmq_node: TemporaryNode) -> None:
+    before, app = drmq.App("shop", ids_per_task=False), drmq.App("shop")
+    before.task(name="export", keep_result="1h")(lambda: None).options(id=17).send()
+    export, mail = (app.task(name=name)(lambda: drmq.current_job().own_id) for name in ("export", "mail"))
+    with app.worker():
+        assert export.job(17).result(WAIT) == "17" and export.job(17).info().attempts == 1
+    with pytest.raises(drmq.JobNotFound, match="id:mail:17"):
+        mail.job(17).cancel()
+
+
+@pytest.mark.parametrize("ids_per_task", [False, True])
+def test_own_id_is_the_id_that_was_sent(drmq_node: TemporaryNode, ids_per_task: bool) -> None:
+    app, seen = drmq.App("shop", ids_per_task=ids_per_task), list[str | None]()
+
+    @app.task(name="poll", attempts=1, on_dead=app.task(name="note")(lambda dead: seen.append(dead.own_id)))
+    def poll(n: int) -> None:
+        seen.append(id := drmq.current_job().own_id)
+        if not n:
+            raise ValueError
+        poll.options(id=id, replace=True).chain(n - 1)
+
+    with app.worker():
+        poll.options(id="poll:7", replace=True).send(2)
+        until(lambda: len(seen) == 4)
+    assert seen == ["poll:7"] * 4 and [job.own_id for job in app.queue("shop").failed()] == ["poll:7"]
 
 
 def test_a_result_that_cannot_be_stored_fails_only_a_job_that_asks_for_it(app: drmq.App) -> None:
@@ -484,13 +511,13 @@ def test_dicts_stay_dicts_if_the_app_says_so(drmq_node: TemporaryNode, caplog: p
 
     fields: Any = {"id": 1}
     option = r"App\(convert_dicts=False\)"
-    app = drmq.App(convert_dicts=False)
+    app = drmq.App("tasks", convert_dicts=False)
     tasks = [app.task(keep_result="1h")(function) for function in (old, new)]
     with app.worker():
         assert [tasks[0].send(fields).result(WAIT), tasks[1].send(Order(1)).result(WAIT)] == [fields, Order(1)]
     assert "convert_dicts" not in caplog.text
 
-    app = drmq.App()
+    app = drmq.App("tasks")
     task = app.task(attempts=1)(old)
     with app.worker(), pytest.raises(drmq.JobFailed, match=f"must be a mapping.*{option}"):
         task.send(fields).result(WAIT)

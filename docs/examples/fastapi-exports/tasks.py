@@ -11,7 +11,7 @@ from database import Export, Session, engine
 from sqlalchemy import delete, func, update
 from sqlalchemy.ext.asyncio import AsyncSession
 
-app = drmq.App(name="exports", queue="exports", outbox="postgresql://", ids_per_task=True)
+app = drmq.App("exports", outbox="postgresql://")
 app.on_process_stop(engine.dispose)
 session: ContextVar[AsyncSession] = ContextVar("session")
 

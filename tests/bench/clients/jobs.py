@@ -33,7 +33,7 @@ def job(order: int | str) -> None:
 if os.environ["SIDE"] == "drmq":
     import drmq
 
-    app = drmq.App(url=f"http://{ADDRESS}", group=QUEUE)
+    app = drmq.App(queue="tasks", url=f"http://{ADDRESS}", group=QUEUE)
     task = app.task(name="job", queue=QUEUE)(job)
     WORKER = ["drmq", "jobs:app", "--processes=2"]
 

@@ -4,7 +4,7 @@ import time
 
 import drmq
 
-app = drmq.App(outbox="")
+app = drmq.App(queue="tasks", outbox="")
 
 
 @app.task

@@ -9,7 +9,7 @@ import drmq
 from common import report, run
 
 QUEUE = os.environ["QUEUE"]
-app = drmq.App(name=QUEUE.replace(".", "-"))
+app = drmq.App(queue="tasks", name=QUEUE.replace(".", "-"))
 
 
 @app.task(name="note", queue=QUEUE)

@@ -10,7 +10,7 @@ import drmq
 from common import report, run
 
 name = os.environ["QUEUE"]
-app, seen, arrived = drmq.App(), {}, set()
+app, seen, arrived = drmq.App(queue="tasks", ids_per_task=False), {}, set()
 
 
 @app.task(name="flaky", queue=name, backoff="100ms")

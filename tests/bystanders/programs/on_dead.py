@@ -7,7 +7,7 @@ import drmq
 
 from common import report, run
 
-app = drmq.App()
+app = drmq.App(queue="tasks")
 logging.getLogger("drmq").addFilter(lambda record: "as intended" not in record.getMessage())
 
 

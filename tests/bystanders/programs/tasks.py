@@ -8,7 +8,7 @@ import drmq
 
 from common import report, run
 
-app = drmq.App()
+app = drmq.App(queue="tasks")
 expiry = {"expires": "1h"} if hasattr(drmq, "JobExpired") else {}  # the previous release has none
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import drmq
 
-app = drmq.App()
+app = drmq.App("tasks")
 
 
 def note(callback, dead):

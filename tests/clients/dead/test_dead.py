@@ -344,7 +344,7 @@ class Report:
 
 
 def test_a_callback_gets_models_and_must_be_a_task_without_an_id():
-    app, seen = drmq.App(), []
+    app, seen = drmq.App("tasks"), []
     callback = app.task(name="callback")(lambda dead: seen.append(dead.kwargs))
 
     @app.task(on_dead=callback)

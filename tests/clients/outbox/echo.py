@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 import drmq
 
-app = drmq.App(outbox="", ids_per_task=False)  # the variables of libpq select the database
+app = drmq.App("tasks", outbox="", ids_per_task=False)  # the variables of libpq select the database
 
 
 @app.task(name="echo", keep_result="1h")

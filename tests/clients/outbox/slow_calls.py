@@ -15,7 +15,7 @@ import sqlalchemy
 import urllib3
 from sqlalchemy.ext.asyncio import create_async_engine
 
-app = drmq.App()
+app = drmq.App("tasks")
 CLEAN_UP = "UPDATE reports SET state = 'too slow'"
 opened = {}
 

@@ -584,7 +584,7 @@ def test_sqlalchemy_asyncio_and_workers_in_the_same_process(start, node, sql):
                 with pytest.raises(ValueError, match="take no connection"):
                     wrong()
             with pytest.raises(ValueError, match="No worker would forward"):
-                await drmq.App().task(print).options(connection=connection).send_async()
+                await drmq.App("tasks").task(print).options(connection=connection).send_async()
             sent.append(await task.send_async(43))
         async with asyncpg.create_pool(min_size=1) as pool, pool.acquire() as connection:
             await connection.set_type_codec("json", schema="pg_catalog", encoder=json.dumps, decoder=json.loads)
@@ -606,7 +606,7 @@ def test_sqlalchemy_asyncio_and_workers_in_the_same_process(start, node, sql):
 
 
 def test_a_job_of_both_libraries_can_be_used_before_it_is_forwarded(start, node, sql):
-    hasty = drmq.App(outbox="", timeout=0).task(name="echo")(echo.function)
+    hasty = drmq.App("tasks", outbox="", timeout=0).task(name="echo")(echo.function)
     with psycopg.connect(autocommit=True) as connection, concurrent.futures.ThreadPoolExecutor() as pool:
         task = echo.options(connection=connection)
         for wrong in {"id": ""}, {"id": "é" * 128}, {"priority": 4}, {"id": "a", "until_finished": True, "expires": 1}:
@@ -615,7 +615,7 @@ def test_a_job_of_both_libraries_can_be_used_before_it_is_forwarded(start, node,
         with pytest.raises(ValueError, match="the limit is"):
             task.send("x" * (8 << 20))
         with pytest.raises(ValueError, match="queue's name"):
-            drmq.App(outbox="").task(queue="a b")(print).options(connection=connection).send()
+            drmq.App("tasks", outbox="").task(queue="a b")(print).options(connection=connection).send()
         assert sql("SELECT count(*) FROM drmq_outbox") == [(0,)]
         reused = task.options(id="reused", until_finished=True)
         with app.worker():

@@ -100,7 +100,7 @@ def test_a_send_outside_a_transaction_works_with_one_warning(rows, caplog, open)
 
 
 def test_a_cancelled_send_inserts_nothing_after_the_rollback(rows):
-    slow, has_begun, may_continue = drmq.App(outbox=""), threading.Event(), threading.Event()
+    slow, has_begun, may_continue = drmq.App("tasks", outbox=""), threading.Event(), threading.Event()
     slow.before_send(lambda *_: has_begun.set() or may_continue.wait(120))
 
     async def main():

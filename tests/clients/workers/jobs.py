@@ -13,7 +13,7 @@ import time
 
 import drmq
 
-app = drmq.App()
+app = drmq.App("tasks")
 queue = os.environ["QUEUE"]
 limits = {"attempts": int(os.environ["ATTEMPTS"]), "backoff": "1ms"}
 queue_limits = json.loads(os.environ.get("QUEUE_LIMITS", "{}"))

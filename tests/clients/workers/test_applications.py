@@ -37,7 +37,7 @@ class Shop:
         return python if self.is_python else node
 
     def write(self, python, node):
-        Path("shop.py").write_text('import drmq\napp = drmq.App(name="shop", queues=["bulk"])\n' + python)
+        Path("shop.py").write_text('import drmq\napp = drmq.App("tasks", name="shop", queues=["bulk"])\n' + python)
         Path("shop.mjs").write_text(
             'import { App } from "drmq"; export const app = new App("tasks", { name: "shop", queues: ["bulk"] });\n' + node)
 

@@ -67,7 +67,7 @@ def test_the_log_is_in_utc_and_has_durations_also_after_a_crash(w, log):
 
 @case(["python", "node"])
 def test_a_run_names_its_parent_or_its_batch(w):
-    app = drmq.App(url=w.node.url)
+    app = drmq.App("tasks", url=w.node.url)
     batch = app.task(name="chaining", queue=w.queue.name)(lambda item: None).batch([1])
     w.start()
     runs = history(w, 2).values()

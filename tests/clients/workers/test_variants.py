@@ -6,7 +6,6 @@ The programs variants.py and variants.mjs provide the same things. Their environ
 - STYLE is "sync" or "async", the kind of all handlers and hooks, and in Python also of the program's own calls.
 - DJANGO is "1" if Python must configure Django and import django.db, and is otherwise empty.
 - OUTBOX, if it is set, is the URL of the app's outbox. Node makes a Pool of it.
-- IDS_PER_TASK, if it is set, is "true" or "false", the value of that option. Otherwise the app omits the option.
 
 The app has the name "shop" and the queue "shop", and no task names a queue. Each of its hooks (before, around and
 after a job) sets a context variable to the job's header "before", "around" or "after", if there is one, and never
@@ -22,8 +21,6 @@ resets it. These are its tasks:
 As a program, it does what its argument says:
 
 - "capture" prints a list of observations as JSON. See the function of that name in variants.mjs.
-- "ids" sends two jobs of tenant with different ids during a capture. "no-ids" sends them without ids. "lone-ids" sends
-  them with ids, but from another app, which has that task in one queue and a second task in another.
 - "show" prints the repr of the app, of a task and of a Queue, and then calls ping() and does not catch its error.
 """
 import contextlib
@@ -206,17 +203,6 @@ def test_a_capture_reports_and_cancels_jobs(variant, tmp_path, monkeypatch):
     assert json.loads(done.stdout) == [
         ["ready", "delayed", "ready", "ready"], [True, False, True], ["ready", "cancelled", "cancelled", "ready"],
         ["tenant", "fail", "note"], ["done", "cancelled", "cancelled", "dead"], [False, "NoResult", "JobNotFound"]]
-
-
-@pytest.mark.parametrize("variant, argument, option, warnings", [
-    *[(variant, "ids", {}, 1) for variant in STYLES if "django" not in variant],
-    *[(variant, "ids", {"IDS_PER_TASK": value}, 0) for variant in LANGUAGES for value in ("true", "false")],
-    *[(variant, argument, {}, 0) for variant in LANGUAGES for argument in ("no-ids", "lone-ids")],
-])
-def test_ids_that_several_tasks_share_get_one_warning(variant, argument, option, warnings):
-    done = run(variant, argument, **option)
-    assert done.returncode == 0, done.stderr
-    assert len([line for line in done.stderr.splitlines() if re.search("ids_per_task|idsPerTask", line)]) == warnings
 
 
 @pytest.mark.parametrize("variant", LANGUAGES)

@@ -17,8 +17,7 @@ if os.environ["DJANGO"]:
     importlib.import_module("django.conf").settings.configure()
     importlib.import_module("django.db")
 
-options = {"ids_per_task": json.loads(os.environ["IDS_PER_TASK"])} if "IDS_PER_TASK" in os.environ else {}
-app = drmq.App(name="shop", queue="shop", outbox=os.environ.get("OUTBOX"), **options)
+app = drmq.App("shop", outbox=os.environ.get("OUTBOX"))
 variable = contextvars.ContextVar("tenant", default=None)
 
 
@@ -105,25 +104,10 @@ def capture():
         ]))
 
 
-def send_two(task, has_ids):
-    with Capture():
-        for id in "a", "b":
-            call(task.options(id=id if has_ids else None), "send")
-
-
-def lone_ids():
-    other = drmq.App()
-    other.task(name="second", queue="others")(lambda: None)
-    send_two(other.task(name="tenant")(lambda: None), True)
-
-
 def show():
     print([(one, vars(one)) for one in (app, tenant, drmq.Queue("shop"))])
     app.ping()
 
 
 if __name__ == "__main__":
-    {
-        "capture": capture, "ids": lambda: send_two(tenant, True), "no-ids": lambda: send_two(tenant, False),
-        "lone-ids": lone_ids, "show": show,
-    }[sys.argv[1]]()
+    {"capture": capture, "show": show}[sys.argv[1]]()

@@ -11,7 +11,7 @@ exporter = ConsoleSpanExporter(out=open("spans", "a"), formatter=lambda span: sp
 provider.add_span_processor(SimpleSpanProcessor(exporter))
 trace.set_tracer_provider(provider)
 tracer = trace.get_tracer("shop")
-app = drmq.App()
+app = drmq.App("tasks")
 
 
 @app.task(name="first", keep_result="1h")

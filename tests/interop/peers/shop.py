@@ -58,7 +58,7 @@ if CASE["side"] == "on_celery":
 else:
     import drmq
 
-    app = drmq.App()
+    app = drmq.App("tasks")
     WORKER = ["drmq", "shop", "--processes=1"]
 
 exec(CASE.get("setup", ""))

@@ -42,6 +42,11 @@ def as_text(value: object) -> str:
     return value if isinstance(value, str) else str(value) if isinstance(value, UUID) else encode(value)
 
 
+def id_as_sent(stored: str | None, task: str | None, ids_per_task: bool) -> str | None:
+    """Returns an id without the prefix TASK:, so that it can be sent again."""
+    return stored.removeprefix(f"{task}:") if stored and task and ids_per_task else stored
+
+
 def milliseconds(name: str, value: Duration, low: int = 0, high: int = 2**53) -> int:
     """A number is in seconds, and a string has a unit."""
     if isinstance(value, str):

@@ -143,7 +143,7 @@ class Job:
     """
 
     data: Any
-    _is_task = False
+    _is_task = _ids_per_task = False
     _policy = GROUP_POLICY
     _deadline = 0.0  # of the lease; 0 once it is known to have ended
     _since = 0.0  # when it was received, and later when it was started
@@ -171,14 +171,14 @@ class Job:
 
     def __str__(self) -> str:
         task = self.task and encode(str(self.task)[:NAME_MAX])[1:-1]
-        id = self.own_id and f"id {encode(self.own_id)}"
+        id = self._message.get("id") and f"id {encode(self._message['id'])}"
         names = ", ".join(filter(None, (task, id)))
         return f"{self.id} of queue {self.queue}" + (names and f" ({names})")
 
-    @functools.cached_property
+    @property
     def own_id(self) -> str | None:
-        """The id that it was sent with, as the tools show it."""
-        return self._message.get("id")
+        """The id that it was sent with. The tools show the task's name before it."""
+        return values.id_as_sent(self._message.get("id"), self.task, self._ids_per_task)
 
     @functools.cached_property
     def task(self) -> str | None:

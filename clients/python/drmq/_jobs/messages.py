@@ -125,5 +125,5 @@ class Capturing:
 
 
 def warn_of_replaced_task(queue: str, id: object) -> None:
-    text = "The job with the id %r has replaced another task's job in queue %s. To keep them apart, use ids_per_task"
-    log.warning(text, id, queue)
+    text = "The job with the id %r has replaced another task's job in queue %s. To keep them apart, remove %s"
+    log.warning(text, id, queue, "ids_per_task=False from the App")

@@ -368,8 +368,8 @@ class Forwarder:
                     owners[job] = self._queue(row.queue).job(job[1]).info().task
                 if owners[job] not in (None, task):
                     log.warning(
-                        "Task %s was not sent, because task %s has used the id %r. To keep them apart, use the option "
-                        "ids_per_task",
+                        "Task %s was not sent, because task %s has used the id %r. To keep them apart, remove "
+                        "ids_per_task=False from the App",
                         one_line(task),
                         one_line(owners[job]),
                         row.job_id,

@@ -1,0 +1,402 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A task, and the ways to send it. Its job is {"task": NAME, "args": [...], "kwargs": {...}}."""
+
+import asyncio
+import contextlib
+import copy
+import functools
+import inspect
+import uuid
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from typing import Any, Concatenate, cast
+
+from . import _batch
+from ._base import threads, tracing
+from ._base.errors import GatewayError, PermanentFailure
+from ._base.log import log
+from ._base.values import (
+    KEEP_MS_MAX,
+    Duration,
+    Id,
+    as_text,
+    encode,
+    milliseconds,
+)
+from ._batch import STARTER, Batch, OutboxBatch
+from ._jobs import event_loop
+from ._jobs.job import Policy, current, current_job
+from ._jobs.messages import Capturing, NewJob, message_of
+from ._jobs.signature import left_to_decorator, signature_of
+from ._models import InvalidValue, Parameters, Typed
+from ._outbox import alchemy, sending
+from ._queue import Queue, is_position
+from ._sent_task import SentTask
+lazy from ._app import App
+
+SCHEDULE_OPTIONS = {"key", "priority", "expires", "keep_result", "headers"}
+OWN_NAME = "Give each its own, with app.task(name=...)"
+
+type Callback[R] = Callable[[Batch[R]], object]
+"""A task that takes a batch that has ended."""
+
+
+class Task[**P, R]:
+    """A function that workers can run. A direct call runs it in the caller, without sending a job.
+
+    Attributes:
+        app: The `App` that the task belongs to.
+        function: The function that was decorated.
+        name: The name by which workers find the task.
+        queue: The name of the queue to which its jobs are sent.
+    """
+
+    def __init__(
+        self, app: App, function: Callable[..., Any], name: str, queue: str, policy: Policy, options: dict[str, Any]
+    ) -> None:
+        """:meta private:"""
+        functools.update_wrapper(self, function)
+        self.app, self.function, self.name, self.queue = app, function, name, queue
+        self._policy, self._options = policy, options
+        self._signature = signature_of(function)
+        self._bound: tuple[tuple[Any, ...], dict[str, Any]] = (), {}
+        self._shared: list[Parameters] = []
+        self._identity = object()  # which its copies share
+
+    def __repr__(self) -> str:
+        return f"<Task {self.name}>"
+
+    def __reduce__(self) -> str:
+        return self.function.__qualname__  # a process pool finds it by name, as it does a function
+
+    def __copy__(self) -> Task[P, R]:
+        task: Task[P, R] = object.__new__(Task)
+        vars(task).update(vars(self))
+        return task
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        if Capturing.gateway and not current.get():
+            if self._identity not in self.app._replaced:  # such a task cannot be a job
+                return cast(R, Capturing.gateway.call(self, args, kwargs))
+        return cast(R, self.function(*args, *self._bound[0], **kwargs, **self._bound[1]))
+
+    def options(
+        self,
+        *,
+        id: Id | None = None,
+        key: str | None = None,
+        delay: Duration | None = None,
+        priority: int | None = None,
+        keep_result: Duration | None = None,
+        headers: Mapping[str, str] | None = None,
+        until_finished: bool | None = None,
+        start_at: datetime | None = None,
+        expires: Duration | datetime | None = None,
+        connection: object = None,
+        replace: bool | None = None,
+        max_wait: Duration | None = None,
+        queue: str | None = None,
+    ) -> Task[P, R]:
+        """Returns a copy that sends with these options of `Queue.send`.
+
+        With a `connection` of SQLAlchemy, psycopg, asyncpg or Django, the job is an outbox row in its transaction.
+        `connection=False` sends it at once, also if Django has the option "outbox": "all".
+        `queue` must be the task's own, or be listed in the App's `queues`.
+        """
+        given = dict(
+            id=self._stored_id(id),
+            key=key,
+            delay=delay,
+            priority=priority,
+            keep_result=keep_result,
+            headers=headers,
+            until_finished=until_finished,
+            start_at=start_at,
+            expires=expires,
+            connection=connection,
+            replace=replace,
+            max_wait=max_wait,
+        )
+        task = copy.copy(self)
+        if queue is not None:
+            if queue not in self.app._queues_of(self.app.tasks.get(self.name, self)):
+                raise ValueError(f"Queue {queue!r} is not declared for task {self.name}. Add it to the App's queues")
+            task.queue = queue
+        task._options = self._options | {name: value for name, value in given.items() if value is not None}
+        return task
+
+    def send(self, /, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
+        """Stores a job that calls the task with these arguments. Use `options` for a delay, an id or a priority."""
+        return self._send([self._data(args, kwargs)])[0]
+
+    async def send_async(self, /, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
+        """Like `send`. Cancelling it ends the retries, but its first attempt may still store the job."""
+        connection = self._options.get("connection")
+        if sending.is_async(connection) and not any(map(inspect.iscoroutinefunction, self.app._before_send)):
+            sent, statements = self._rows([self._data(args, kwargs)])
+            await sending.insert_async(connection, self.queue, statements)
+            return sent[0]
+        data = self._data(args, kwargs)
+        return (await self._in_thread(lambda task: task._send([data])))[0]
+
+    async def send_many_async[T](self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
+        """Like `send_many`, for a coroutine."""
+        return await cast(Task[..., R], self)._in_thread(lambda task: task.send_many(items))
+
+    async def batch_async[T](
+        self: Callable[[T], object],
+        items: Iterable[T],
+        *,
+        then: Callback[R] | None = None,
+        on_failure: Callback[R] | None = None,
+        id: Id | None = None,
+    ) -> Batch[R]:
+        """Like `batch`, for a coroutine."""
+        task = cast(Task[..., R], self)
+        return await task._in_thread(lambda same: same.batch(items, then=then, on_failure=on_failure, id=id))
+
+    async def _in_thread[T](self, function: Callable[[Task[..., R]], T]) -> T:
+        connection = alchemy.unscoped(self._options.get("connection"))
+        task = self if connection is None else self.options(connection=connection)
+        return await self.app._in_thread(lambda: function(task), connection, self.app.queue(self.queue))
+
+    def send_many[T](self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
+        """Sends one job for each item, with few requests. `Queue.send_many` explains how to resume after an error."""
+        task = cast(Task[..., R], self)
+        return task._send(list(task._each(items)))
+
+    def chain(self, /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """In a handler: sends the job atomically with the acknowledgement of the current one, or not at all."""
+        self._reject_connection()
+        job = current_job(), self.name, self._data(args, kwargs), self._send_options()
+        self._follow_commit(self.app.queue(self.queue)._chain, *job)
+
+    def batch[T](
+        self: Callable[[T], object],
+        items: Iterable[T],
+        *,
+        then: Callback[R] | None = None,
+        on_failure: Callback[R] | None = None,
+        id: Id | None = None,
+    ) -> Batch[R]:
+        """Sends one job for each item, all or none. When all have ended, one of the two tasks is sent once."""
+        task = cast(Task[..., R], self)
+        queue = task.app.queue(task.queue)
+        if (connection := task._connection()) is None or Capturing.gateway:
+            summary = _batch.start(queue, task._upload(items, then, on_failure, {}), task._stored_id(id))
+            return Batch(queue, summary, task._result.unpack)
+        if sending.is_async(connection) and not threads.this_thread.call:
+            raise ValueError("Batches take no connection that is asynchronous, except in batch_async")
+        sending.check(NewJob(None, priority=task._options.get("priority", 0)))
+        items, fields = list(task._listed(items)), {"group": queue.group}
+        options = {"connection": connection, "keep_result": "7d", "priority": task._options.get("priority", 0)}
+        options |= {} if id is None else {"id": f"{STARTER}:{task._stored_id(id)}"}
+        args = [uuid.uuid4().hex, task._upload(items, then, on_failure, fields, is_inline=True)]
+        [starter] = task.app._starter(task.queue, options)._send([{"task": STARTER, "args": args}])
+        return OutboxBatch(starter, len(items), task._result.unpack)
+
+    def chain_batch[T](
+        self: Callable[[T], object],
+        items: Iterable[T],
+        *,
+        then: Callback[R] | None = None,
+        on_failure: Callback[R] | None = None,
+    ) -> None:
+        """In a handler: starts a batch atomically with the acknowledgement of the current job, or not at all."""
+        task, parent = cast(Task[..., R], self), current_job()
+        task.app.queue(task.queue)._check_follows(parent._url_of and parent._url_of(parent.queue))
+        fields = {"topic": task.queue, "group": task.app.queue(task.queue).group}
+        task._reject_connection()
+        task._follow_commit(parent._add_follow_up, "batches", task._upload(items, then, on_failure, fields))
+
+    def bind[T, **Q](  # type: ignore[misc]
+        self: Callable[Concatenate[Batch[T], Q], object], /, *args: Q.args, **kwargs: Q.kwargs
+    ) -> Task[[Batch[T]], R]:
+        """Returns a callback for a batch, which gets these arguments after the batch."""
+        task = copy.copy(cast(Task[..., R], self))
+        if task._bound[0] or task._bound[1].keys() - kwargs.keys():
+            log.warning("bind() ignores the arguments that were bound to task %s before", task.name)
+        task._bound = args, kwargs
+        return task
+
+    def job(self, id: Id) -> SentTask[R]:
+        """Returns the job with this `SentTask.id`, or with the id that it is sent with. It makes no request."""
+        job, bare = self.app.queue(self.queue).job(id), None
+        if job.id != id and self.app._ids_per_task:
+            job, bare = job.queue.job(f"id:{self._stored_id(id)}"), job.id
+        task = None if is_position(job.id) else self.name
+        return SentTask(job.queue, job.id, False, self._result, task, _bare_id=bare)
+
+    def schedule(
+        self,
+        name: str,
+        *args: Any,
+        cron: str | None = None,
+        zone: str | None = None,
+        every: Duration | None = None,
+        expires: Duration | None = None,
+        no_overlap: bool | None = None,
+    ) -> None:
+        """Runs the task regularly; see `Queue.schedule`."""
+        self._reject_connection()
+        given: dict[str, Any] = self._options if expires is None else self._options | {"expires": expires}
+        if ignored := [option for option, value in given.items() if value and option not in SCHEDULE_OPTIONS]:
+            log.warning("Schedule %s ignores these options of task %s: %s", name, self.name, ", ".join(ignored))
+        options = {option: given[option] for option in SCHEDULE_OPTIONS & given.keys()}
+        times = {"cron": cron, "zone": zone, "every": every, "no_overlap": no_overlap}
+        self._follow_commit(self._declare, name, self._data(args, {}), options | times)
+
+    def _declare(self, name: str, data: dict[str, Any], options: dict[str, Any]) -> None:
+        declare = functools.partial(Queue.schedule, self.app.queue(self.queue), name, data, **options)
+        try:
+            declare()
+        except GatewayError as error:
+            if error.status != 403 or not (options.get("keep_result") or options.get("headers")):
+                raise
+            # Another user may have declared the same schedule with version 0.7, which left these out.
+            declare(keep_result=None, headers=None)
+            text = "Schedule %s gets the keep_result and headers of task %s only when its owner declares it. %s"
+            log.warning(text, name, self.name, error)
+
+    def _stored_id(self, id: Id | None) -> str | None:
+        if id is None:
+            return None
+        return f"{self.name}:{id}" if self.app._ids_per_task and id != "" else as_text(id)
+
+    def _check_arguments(self, args: Sequence[Any], kwargs: dict[str, Any]) -> None:
+        try:
+            self._signature.bind(*args, **kwargs)
+        except TypeError as error:
+            if (missing := left_to_decorator(self.function, args, kwargs)) is None:
+                raise TypeError(f"Wrong arguments for task {self.name}: {error}") from None
+            if missing and self.app._is_first(f"arguments of {self.name}"):
+                text = "Task %s gets no value for %s. Its jobs will fail, unless a decorator supplies what is missing"
+                log.warning(text, self.name, ", ".join(map(repr, missing)))
+
+    def _data(self, args: Sequence[Any], kwargs: dict[str, Any], before: Sequence[None] = ()) -> dict[str, Any]:
+        if self._identity in self.app._replaced:
+            raise ValueError(f"Cannot send task {self.name}, because another function has taken its name. {OWN_NAME}")
+        args, kwargs = [*args, *self._bound[0]], kwargs | self._bound[1]
+        self._check_arguments([*before, *args], kwargs)
+        if Capturing.gateway:
+            Capturing.gateway.tasks[self.name] = self
+        args, kwargs = self._parameters.pack(args, kwargs, len(before))
+        return {"task": self.name, "args": args, "kwargs": kwargs} if kwargs else {"task": self.name, "args": args}
+
+    @property
+    def _parameters(self) -> Parameters:
+        """It is made at the first use, so that annotations can name later classes. The copies of a task share it."""
+        if not self._shared:
+            self._shared.append(Parameters(self.app._codec, self.function, signature_of(self.function)))
+        return self._shared[0]
+
+    @property
+    def _result(self) -> Typed:
+        return self._parameters.result
+
+    def _arguments(self, data: dict[str, Any], first: int = 0) -> tuple[list[Any], dict[str, Any]]:
+        """The reverse of `_data`. `first` is the position of the first argument."""
+        try:
+            return self._parameters.unpack(data.get("args", []), data.get("kwargs", {}), first)
+        except InvalidValue as error:
+            raise PermanentFailure(f"Invalid argument {error}") from None
+
+    def _listed[T](self, items: Iterable[T]) -> Iterable[T]:
+        if isinstance(items, str | bytes | dict | frozendict):
+            raise TypeError("The items must be a list or another iterable, with one item for each job")
+        if "id" in self._options:
+            raise ValueError("Several jobs cannot share one id")
+        return items
+
+    def _each(self, items: Iterable[Any]) -> Iterable[dict[str, Any]]:
+        return (self._data([item], {}) for item in self._listed(items))
+
+    def _reject_connection(self) -> None:
+        if self._options.get("connection", False) is not False:
+            raise ValueError("Chains, callbacks and schedules take no connection. Send a task that starts them")
+
+    def _connection(self) -> Any:
+        """Returns the connection in whose outbox the job belongs, or None."""
+        if "connection" not in self._options:
+            return self.app._default_connection(self.name)
+        return None if self._options["connection"] is False else self._options["connection"]
+
+    def _follow_commit(self, function: Callable[..., None], *args: Any) -> None:
+        if "connection" in self._options:
+            function(*args)
+        else:
+            self.app._after_commit(functools.partial(function, *args))
+
+    def _rows(
+        self, jobs: list[dict[str, Any]], id: str | None = None
+    ) -> tuple[list[SentTask[R]], list[sending.Statement]]:
+        if not self.app._outbox:
+            raise ValueError("No worker would forward this job. Name the connection's database in App(outbox=...)")
+        queue, options = self.app.queue(self.queue), self._send_options()
+        new = [NewJob(data, **options) for data in jobs]
+        ids, statements = sending.prepare(queue, self.name, new, id)
+        return self.app._in_outbox(replace(self.job("0:0"), _task=self.name), new, ids), statements
+
+    def _call_hook(self, hook: Callable[[], object]) -> object:
+        return hook()
+
+    def _send_options(self) -> dict[str, Any]:
+        if Capturing.gateway:
+            Capturing.gateway._apps[self.name] = self.app
+        headers = dict(self._options.get("headers", {}))
+        try:
+            for hook in self.app._before_send:
+                event_loop.finish_in_sender(self._call_hook(functools.partial(hook, self.name, headers)))
+        except asyncio.CancelledError:
+            log.warning("Task %s was not sent, because the send was cancelled during a before_send hook", self.name)
+            raise
+        return {name: value for name, value in self._options.items() if name != "connection"} | {"headers": headers}
+
+    def _send(self, jobs: list[dict[str, Any]]) -> list[SentTask[R]]:
+        if (connection := self._connection()) is not None:
+            rows, statements = self._rows(jobs)
+            commit = sending.insert(connection, self.queue, statements)
+            return [replace(row, _commit=commit) for row in rows] if self.app._follows_transactions else rows
+        options = self._send_options()
+        sent = self.app.queue(self.queue)._send(self.name, [NewJob(data, **options) for data in jobs])
+        codec = self._result
+        tasks: list[SentTask[R]] = [
+            SentTask(j.queue, j.id, j.duplicate, codec, self.name if j.duplicate else None, _replaces=j._replaces)
+            for j in sent
+        ]
+        # The send has succeeded, so a failure of this check must not look like its own.
+        with contextlib.suppress(GatewayError):
+            if "id" in options and (other := tasks[0]._other_task(tasks[0].queue._seconds)):
+                log.warning(
+                    "Task %s was not sent, because task %s has used the id %r. To keep them apart, remove "
+                    "ids_per_task=False from the App",
+                    self.name,
+                    other,
+                    options["id"],
+                )
+        return tasks
+
+    def _upload(
+        self, items: Iterable[Any], then: object, on_failure: object, fields: dict[str, Any], is_inline: bool = False
+    ) -> str:
+        options = self._send_options()
+        if (keep := options.pop("keep_result")) is not None:  # results must outlast the batch, which counts them
+            fields["keep_ms"] = max(milliseconds("keep_result", keep, 1, KEEP_MS_MAX), milliseconds("", "7d"))
+        with tracing.sending(self.name, self.queue) as trace:
+            for role, task in (("then", then), ("on_failure", on_failure)):
+                if isinstance(task, Task):
+                    task._reject_connection()
+                    if "id" in task._options:
+                        raise ValueError(f"The callback {role} cannot have an id. Give it to the batch")
+                    task.app.queue(task.queue)._check_follows(self.app._url_of(self.queue))
+                    callback = NewJob(task._data((), {}, [None]), **task._send_options())
+                    group = task.app.queue(task.queue)._result_group
+                    fields[role] = message_of(callback, False, group, trace) | {"topic": task.queue}
+                elif task is not None:
+                    raise TypeError(f"{role} must be a task, not {task!r}")
+            mark = {} if keep is None else {"keep": True}  # see Job._keep
+            messages = (encode(message_of(NewJob(data | mark, **options), trace=trace)) for data in self._each(items))
+            if is_inline:
+                return f'{{"jobs":[{",".join(messages)}],{encode(fields)[1:]}'
+            return _batch.upload(self.app.queue(self.queue), messages, fields)
