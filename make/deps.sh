@@ -19,7 +19,7 @@
 #   manual   what renders the site of `make manual`
 set -euo pipefail
 
-build=(gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
+build=(binutils gcc libc6-dev make pkg-config libsystemd-dev libprotobuf-c-dev protobuf-c-compiler libzstd-dev liblz4-dev libsnappy-dev
         zlib1g-dev libjansson-dev libssl-dev libedit-dev libmicrohttpd-dev libgnutls28-dev libwslay-dev
         libcurl4-openssl-dev libexpat1-dev libjose-dev)
 check=(bats curl g++ git gojq iproute2 jq kcat mold openssl perl procps python3 systemd strace tzdata zstd)
@@ -42,19 +42,21 @@ java=(default-jdk-headless maven)
 interop=(postgresql)
 command -v npm >/dev/null || interop+=(npm)
 deb=(build-essential debhelper "${dashboard[@]}")
-package=(git lintian protobuf-compiler)
+package=(ccache clang-22 git lintian protobuf-compiler)
 more=(git clang-22 libclang-rt-22-dev clang-format-22 clang-tidy-22 shellcheck mandoc groff-base valgrind e2fsprogs xfsprogs
-        zsh fish nftables python3 user-mode-linux btrfs-progs kmod qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
+        zsh fish nftables python3 user-mode-linux btrfs-progs kmod qemu-user
+        binutils-aarch64-linux-gnu libc6-dev-arm64-cross libgcc-12-dev-arm64-cross)
 manual=(mandoc)
 containers=(buildah docker-compose mmdebstrap runc umoci)
 systemd=(systemd-container dbus libnss-systemd libpam-systemd man-db sudo haproxy python3-boto3)
-portable=(binutils gcc patchelf python3 tzdata "${dashboard[@]}")
-cross=(mmdebstrap qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
-[ "$(uname -m)" != aarch64 ] || cross=(mmdebstrap qemu-user gcc-x86-64-linux-gnu libc6-dev-amd64-cross)
+portable=(binutils patchelf python3 tzdata "${dashboard[@]}")
+cross=(clang-22 mmdebstrap qemu-user binutils-aarch64-linux-gnu)
+[ "$(uname -m)" != aarch64 ] || cross=(clang-22 mmdebstrap qemu-user binutils-x86-64-linux-gnu)
 
 # What the build needs of each package: a program, a header or a pkg-config module. It may come from anywhere, so these decide
 # on every system. For the packages that are not listed here, dpkg decides.
-declare -A programs=([gcc]=${CC:-cc} [make]=make [pkg-config]=${PKG_CONFIG:-pkg-config} [protobuf-c-compiler]=protoc-gen-c)
+declare -A programs=([binutils]=ar [gcc]=${CC:-cc} [make]=make [pkg-config]=${PKG_CONFIG:-pkg-config}
+        [protobuf-c-compiler]=protoc-gen-c)
 declare -A headers=([libc6-dev]=stdio.h [libsnappy-dev]=snappy-c.h [libwslay-dev]=wslay/wslay.h)
 declare -A modules=([libsystemd-dev]=libsystemd [libprotobuf-c-dev]=libprotobuf-c [libzstd-dev]=libzstd [liblz4-dev]=liblz4
         [zlib1g-dev]=zlib [libjansson-dev]=jansson [libssl-dev]=libssl [libedit-dev]=libedit [libmicrohttpd-dev]=libmicrohttpd

@@ -36,14 +36,15 @@ triplet_arm64 := aarch64-linux-gnu
 build/glibc/%/lib64:
 	$(call say,FETCH)tests/package/fetch-glibc.sh $* $(@D)
 
-# The other processor's programs are built in build/cross/ARCH, against the libraries in its sysroot.
+# The other processor's programs are built with clang in build/cross/ARCH, against the libraries in its sysroot.
 sysroot = $(abspath build/cross/$(1)/sysroot)
 build/cross/%/sysroot/complete: make/deps.sh packaging/sysroot.sh | portable-common
 	$(quiet)make/deps.sh cross
 	$(call say,UNPACK)packaging/sysroot.sh $* $(@D)
+cross_cc = $(CLANG) --target=$(triplet_$(1)) --sysroot=$(sysroot)
 cross_make = PKG_CONFIG_SYSROOT_DIR='$(sysroot)' PKG_CONFIG_PATH= \
   PKG_CONFIG_LIBDIR='$(sysroot)/usr/lib/$(triplet_$(1))/pkgconfig:$(sysroot)/usr/share/pkgconfig' \
-  $(MAKE) --no-print-directory -s $(all_cores) B=build/cross/$(1) CC='$(triplet_$(1))-gcc --sysroot=$(sysroot)'
+  $(MAKE) --no-print-directory -s $(all_cores) B=build/cross/$(1) CC='$(cross_cc)'
 all_cores = $(if $(filter -j%,$(MAKEFLAGS)),,-j$$(nproc))
 
 .PHONY: portable portable-common portable-$(native_arch) release-files check-ports
@@ -60,7 +61,7 @@ portable-$(native_arch): portable-common
 
 portable-%: portable-common build/cross/%/sysroot/complete
 	+$(quiet)$(call cross_make,$*) $(tools:%=build/cross/$*/bin/%)
-	$(quiet)packaging/archive.sh $(VERSION) build/portable $* $(call sysroot,$*) $(B) $(tools:%=build/cross/$*/bin/%)
+	$(quiet)CC='$(call cross_cc,$*)' packaging/archive.sh $(VERSION) build/portable $* $(call sysroot,$*) $(B) $(tools:%=build/cross/$*/bin/%)
 
 release-files:
 	$(quiet)make/release-allowed.sh '$(UNCHECKED)'

@@ -3,7 +3,7 @@
 #
 # archive.sh VERSION OUTPUT ARCHITECTURE ROOT BUILD PROGRAM... - writes the portable archive of the programs to the directory
 # OUTPUT. Their libraries come from ROOT, which is / or a sysroot, and the dashboard from the build directory BUILD.
-# PACK_LEVEL is the level of compression, here and in wrap.py.
+# CC must compile for ARCHITECTURE. PACK_LEVEL is the level of compression, here and in wrap.py.
 set -euo pipefail
 umask 022
 
@@ -80,7 +80,7 @@ done
 bundle ossl-modules/legacy.so
 
 compat=$libraries/libdrmq-glibc-compat.so
-"$triplet-gcc" --sysroot="$root/" -D_GNU_SOURCE -O2 -fPIC -shared -s -Wl,-z,relro,-z,now -o "$compat" "$source_dir/packaging/glibc-compat.c"
+${CC:-cc} -std=gnu23 -D_GNU_SOURCE -O2 -fstack-protector-strong -fPIC -shared -s -Wl,-z,relro,-z,now -o "$compat" "$source_dir/packaging/glibc-compat.c"
 "$source_dir/packaging/lower-glibc.py" "$compat" "$top"/bin/* "$libraries"/* || die "it would not run on glibc 2.34. The archives are built on Debian 12."
 
 # Wheels and npm packages cannot hold links, so the archive has none.

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 rm -rf "$root"
 mkdir -p "$root"
 packaging/bootstrap.sh --mode=chrootless --variant=extract --architectures="$1" --skip=check/qemu,essential/unlink,cleanup/apt/cache \
-        --include="$(make/deps.sh --list build | grep -e '-dev$' | paste -sd ,)" bookworm "$root"
+        --include="libgcc-12-dev,$(make/deps.sh --list build | grep -e '-dev$' | paste -sd ,)" bookworm "$root"
 
 database=$root/var/lib/dpkg
 mkdir -p "$database/info"

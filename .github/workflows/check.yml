@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs the quick tests and the lint on Debian 12. `.ci/run` has the slower suites.
+# Runs the quick tests and the lint on Debian 12, with clang 22. `.ci/run` has the slower suites.
 # This workflow passes actionlint, but has never run.
 name: check
 

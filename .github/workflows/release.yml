@@ -21,12 +21,14 @@ jobs:
     runs-on: ubuntu-24.04
     container: python:3.15-bookworm
     steps:
-      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+      - run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates git make
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
           node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+      - run: make/fetch-gcc.sh /opt/gcc-16 && echo /opt/gcc-16/bin >>"$GITHUB_PATH"
       - run: make release-files UNCHECKED=${{ inputs.checked && 'yes' || '' }}
       - uses: actions/upload-artifact@v4
         with:

@@ -3,6 +3,7 @@
 #
 # build-image.sh DIRECTORY - builds the image without a registry, and unpacks it into DIRECTORY/bundle. The image's own
 # settings go to DIRECTORY/image.json. With DRMQ_PREBUILT=1, the image gets the programs in $DRMQ_BUILD instead of compiling.
+# Further arguments go to `buildah build`, such as --build-arg PGO=no.
 set -euo pipefail
 
 mkdir -p "$1"
@@ -33,6 +34,7 @@ if [ ! -e "$work/base.tar" ]; then
         mv "$work/new.tar" "$work/base.tar"
 fi
 import_image drmq-test-base "$work/base.tar" /
+import_image drmq-test-micromamba "$(realpath "$(command -v micromamba)")" /bin/micromamba
 
 file=deploy/container/Containerfile
 if [ -n "${DRMQ_PREBUILT:-}" ]; then
@@ -43,10 +45,13 @@ if [ -n "${DRMQ_PREBUILT:-}" ]; then
         file=$work/Containerfile
 fi
 
+# The downloads of the build trust the same certificates as this machine.
+[ ! -d /usr/local/share/ca-certificates ] || set -- "$@" --volume /usr/local/share/ca-certificates:/usr/local/share/ca-certificates:ro
+
 # Only Docker's image format has a health check.
 echo "Building the image. The log is $work/build.log."
 if ! buildah build --pull-never --isolation chroot --format docker --build-arg BASE=drmq-test-base -f "$file" \
-        -t drmq-test . >"$work/build.log" 2>&1; then
+        --build-arg MICROMAMBA=drmq-test-micromamba "${@:2}" -t drmq-test . >"$work/build.log" 2>&1; then
         tail -n 30 "$work/build.log" >&2
         exit 1
 fi

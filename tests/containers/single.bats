@@ -4,6 +4,7 @@
 # Runs the image as "docker run" would. The suite is the host, and the namespace "app" is the next container.
 
 load runtime
+load ../package/toolchain
 
 setup_file() {
         runtime_setup
@@ -41,6 +42,10 @@ start() { # [JQ-OBJECT]
 
 in_app() { timeout 60 ip netns exec app "$@"; }
 exits_with() { grep -qsx "$1" "$work/drmq/status"; }
+
+@test "the image's programs are hardened" {
+        is_hardened "$DRMQ_CONTAINERS"/bundle/rootfs/usr/local/bin/drmq{d,ctl,-{bench,gateway,mirror,recv,send,snapshot}}
+}
 
 @test "the image has OCI labels, with the version of its programs" {
         jq -e --arg version "$(drmqd --version)" '.Labels | .["org.opencontainers.image.licenses"] == "Apache-2.0" and

@@ -8,15 +8,15 @@ bats_require_minimum_version 1.5.0
 
 setup_file() {
         cd "$BATS_FILE_TMPDIR" || return
-        local root=$BATS_TEST_DIRNAME/../..
+        local root=$BATS_TEST_DIRNAME/../.. cross=(clang-22 --target=aarch64-linux-gnu)
 
-        aarch64-linux-gnu-gcc -std=gnu2x -O2 -Wall -Wextra -Werror -D_GNU_SOURCE -I"$root/lib" -I"$root" -c \
+        "${cross[@]}" -std=gnu23 -O2 -fno-inline-functions -Wall -Wextra -Werror -D_GNU_SOURCE -I"$root/lib" -I"$root" -c \
                 "$root"/lib/base/{alloc,crc32c,fs,random}.c "$root/tests/lib/test.c" "$root/tests/unit/base/test-crc32c.c"
-        aarch64-linux-gnu-gcc -static -o with-crc ./*.o
+        "${cross[@]}" -static -o with-crc ./*.o
 
         # Every processor that QEMU emulates has the instructions, so this build hides them.
         echo 'unsigned long __wrap_getauxval(unsigned long type) { return 0; }' >hide.c
-        aarch64-linux-gnu-gcc -static -Wl,--wrap=getauxval -o without-crc ./*.o hide.c
+        "${cross[@]}" -static -Wl,--wrap=getauxval -o without-crc ./*.o hide.c
 }
 
 setup() {
@@ -42,7 +42,7 @@ uses_crc_instructions() {
 }
 
 @test "a 32-bit build fails with a clear message" {
-        run ! aarch64-linux-gnu-gcc -mabi=ilp32 -fsyntax-only -I"$BATS_TEST_DIRNAME/../../lib" \
+        run ! clang-22 --target=i686-linux-gnu -std=gnu23 -fsyntax-only -I"$BATS_TEST_DIRNAME/../../lib" \
                 "$BATS_TEST_DIRNAME/../../lib/base/crc32c.c"
         [[ $(grep -m 1 error <<<"$output") == *"DRMQ does not support 32-bit systems"* ]]
 }

@@ -4,13 +4,14 @@
 # How the build finds its libraries, on a system without dpkg and on one whose packages have other names.
 
 load ../lib/drmq
+load toolchain
 
 setup() {
         unset MAKEFLAGS MAKELEVEL
         source_dir=$(realpath "$BATS_TEST_DIRNAME/../..")
         cd "$BATS_TEST_TMPDIR"
-        mkdir bin modules
-        ln -s /usr/bin/* bin
+        mkdir modules
+        link_programs bin
         rm bin/{apt-get,dpkg-query}
         ln -s /usr/lib/*/pkgconfig/*.pc /usr/share/pkgconfig/*.pc modules
         elsewhere=(env PATH="$PWD/bin" PKG_CONFIG_LIBDIR="$PWD/modules" make -s -C "$source_dir" B="$PWD/build")
@@ -38,8 +39,8 @@ setup() {
 
 @test "the fuzzers are compiled only after clang has been installed" {
         for object in tests/fuzz/driver/plant.o gen/proto/drmq.pb-c.o; do
-                run -0 "${elsewhere[@]}" -n F="$PWD/fuzz" CLANG=clang "$PWD/fuzz/obj/$object"
-                [[ $output == *'make/deps.sh build check more'*'clang '* ]]
+                run -0 "${elsewhere[@]}" -n F="$PWD/fuzz" "$PWD/fuzz/obj/$object"
+                [[ $output == *'make/deps.sh build check more'*'clang-22 '* ]]
         done
 }
 

@@ -4,6 +4,7 @@
 # Inspects the packages in build/deb without installing them. tests/systemd installs, upgrades and removes them.
 
 load ../lib/drmq
+load toolchain
 
 source_dir=$BATS_TEST_DIRNAME/../..
 packages=$source_dir/build/deb
@@ -54,16 +55,11 @@ setup() {
 }
 
 @test "the tools and the library are hardened" {
-        for file in drmq/usr/bin/* libdrmq0/usr/lib/*/libdrmq.so.0; do
-                readelf --wide --file-header --program-headers --dynamic --dyn-syms "$file" >elf
-                for property in 'Type: +DYN' GNU_RELRO BIND_NOW 'GNU_STACK.* RW ' __stack_chk_fail '__v?snprintf_chk'; do
-                        grep -qE "$property" elf || { echo "$file lacks $property" >&2 && return 1; }
-                done
-        done
+        is_hardened drmq/usr/bin/* libdrmq0/usr/lib/*/libdrmq.so.0
 }
 
 @test "the build uses _FORTIFY_SOURCE=3 and has no compiler warning" {
-        grep -q -- -D_FORTIFY_SOURCE=3 "$source_dir/build/deb-work/drmq/build/flags"
+        [ "$(fortify_level "$source_dir/build/deb-work/drmq/build")" = 3 ]
         run -1 grep -E '^[^ ]+\.[ch]:[0-9:]+ warning: ' "$source_dir/build/deb-work/log"
 }
 

@@ -5,6 +5,7 @@
 # a shell. Then it installs the wheel and the npm package, and uses them with nothing on the PATH.
 
 load ../lib/drmq
+load toolchain
 load ../lib/tls
 
 source_dir=$(realpath "$BATS_TEST_DIRNAME/../..")
@@ -64,6 +65,10 @@ start_node() {
                 cmp "share/doc/drmq/licenses/$package.txt" "/usr/share/doc/$package/copyright"
                 grep -q "^$package: apt-get source ." share/doc/drmq/licenses/README
         done
+}
+
+@test "the programs are hardened" {
+        RPATH='$ORIGIN/../lib/drmq-portable' is_hardened "$root/$home"/bin/*
 }
 
 @test "a node serves the dashboard, stores compressed messages and knows time zones" {

@@ -4,6 +4,7 @@
 # Builds from the release tarball as a new user does. It is compiled once, without optimization; later tests reuse that build.
 
 load ../lib/drmq
+load toolchain
 load ../lib/follow
 
 source_dir=$(realpath "$BATS_TEST_DIRNAME/../..")
@@ -72,8 +73,7 @@ make_from_package_build() { # ARGUMENT...
 }
 
 @test "protoc generates the same code if protoc-c is missing" {
-        mkdir "$BATS_TEST_TMPDIR/bin"
-        ln -s /usr/bin/* "$BATS_TEST_TMPDIR/bin"
+        link_programs "$BATS_TEST_TMPDIR/bin"
         rm -f "$BATS_TEST_TMPDIR/bin/protoc-c"
         cd "$unpacked"
         PATH=$BATS_TEST_TMPDIR/bin make -s build/gen/proto/drmq.pb-c.c

@@ -4,6 +4,7 @@
 # Runs the simulator and the portable archive for arm64 under QEMU. `make check-ports` builds them, and also runs the unit tests.
 
 load ../lib/drmq
+load ../package/toolchain
 
 built=$BATS_TEST_DIRNAME/../../build
 
@@ -13,6 +14,10 @@ teardown() {
 
 @test "arm64: the simulator's seeds pass" {
         qemu-aarch64 "$built/cross/arm64/bin/drmq-sim" --first 1 --count "$PORT_SEEDS" --quiet
+}
+
+@test "arm64: the programs are hardened" {
+        is_hardened "$built"/cross/arm64/bin/*
 }
 
 @test "arm64: the archive's programs need only glibc 2.34, and a node stores messages" {

@@ -13,6 +13,7 @@ setup_file() {
 }
 
 @test "the daemon is built with a profile and link-time optimization, and is not instrumented" {
+        [ "$(xargs "$source_dir/make/compiler.sh" --family <<<"${CC:-cc}")" = gcc ] || skip 'a profile needs GCC'
         cd "$BATS_FILE_TMPDIR"
         id=$(readelf --notes usr/bin/drmqd | sed -n 's/.*Build ID: //p')
         symbols=usr/lib/debug/.build-id/${id:0:2}/${id:2}.debug
