@@ -9,6 +9,7 @@
 
 #include "api/jobs/batches.h"
 #include "api/jobs/results.h"
+#include "api/queues.h"
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/crc32c.h"
@@ -36,7 +37,7 @@ int steps_fail(struct http_request *q, int error, const struct step_check *k, co
 }
 
 /* Creates the queue if it is missing. Returns its number of partitions, or an error of libdrmq. */
-static int queue_ensure(drmq_client *c, const char *topic) {
+static int queue_ensure(drmq_client *c, const char *topic, bool has_tasks) {
         static const struct drmq_topic_setting acked = { DRMQ_SETTING_CLEANUP, DRMQ_CLEANUP_ACKED };
         struct drmq_topic_info *t;
         int r, result;
@@ -45,8 +46,15 @@ static int queue_ensure(drmq_client *c, const char *topic) {
         r = client_find_topic(c, topic, &t);
         if (r != -ENOENT)
                 return r < 0 ? r : (int) t->n_partitions;
-        r = drmq_topics_create_configured(
-                c, &topic, 1, 1, /* if_missing= */ true, NULL, &acked, 1, &result);
+        r = client_topics_create(c,
+                                 &topic,
+                                 1,
+                                 1,
+                                 /* if_missing= */ true,
+                                 (struct topic_options){ .has_tasks = has_tasks },
+                                 &acked,
+                                 1,
+                                 &result);
         return r < 0 ? r : 1;
 }
 
@@ -54,7 +62,7 @@ int steps_create_queues(drmq_client *c, const struct step_topics *topics) {
         int r = 0;
 
         for (size_t i = 0; r >= 0 && i < topics->n; i++)
-                r = queue_ensure(c, topics->names[i]);
+                r = queue_ensure(c, topics->names[i], topics->with_tasks >> i & 1);
         return r;
 }
 
@@ -63,7 +71,7 @@ static int
 batch_check_keys(struct http_request *q, drmq_client *c, const char *topic, const json_t *jobs) {
         for (size_t i = 0; i < json_array_size(jobs); i++)
                 if (json_is_string(json_object_get(json_array_get(jobs, i), "key"))) {
-                        const int n = queue_ensure(c, topic);
+                        const int n = queue_ensure(c, topic, step_jobs_are_tasks(jobs));
 
                         return n <= 1 ? n
                                       : http_fail(
@@ -92,7 +100,9 @@ int batch_check_follow_up(struct http_request *q, drmq_client *c, const json_t *
 
 static int store_part(struct http_request *q, drmq_client *c) {
         const json_t *jobs = json_object_get(q->json, "jobs");
-        const struct step_topics topics = { .names = { q->topic }, .n = 1 };
+        const struct step_topics topics = { .names = { q->topic },
+                                            .n = 1,
+                                            .with_tasks = step_jobs_are_tasks(jobs) };
         char token[(PART_PIECES_MAX + 1) * JOB_ID_SIZE], key[STEP_ID_SIZE], id[JOB_ID_SIZE];
         _cleanup_(mem_freep) char *text = NULL;
         struct step_check k = {};
@@ -152,7 +162,10 @@ static uint64_t fingerprint_of(json_t *batch, int total) {
 
 static int store_batch(struct http_request *q, drmq_client *c) {
         const char *key = http_header(q, "Idempotency-Key");
-        struct step_topics topics = { .names = { q->topic }, .n = 1 };
+        struct step_topics topics = { .names = { q->topic },
+                                      .n = 1,
+                                      .with_tasks = step_jobs_are_tasks(
+                                              json_object_get(q->json, "jobs")) };
         struct step_check k = { .topics = &topics };
         _cleanup_(mem_freep) char *text = NULL;
         struct drmq_job_id place;

@@ -12,6 +12,8 @@
 #include "api/jobs/results.h"
 #include "api/sqs-messages.h"
 #include "base/alloc.h"
+#include "base/companions.h"
+#include "base/guessed-group.h"
 #include "base/queue-scope.h"
 #include "base/text/job-step.h"
 #include "cli/group-settings.h"
@@ -366,6 +368,12 @@ static void on_pause_check(struct http_request *q, enum http_wakeup why) {
                 drop_operation(q);
 }
 
+static enum reader_kind reader_kind_of(struct http_request *q, const char *reader) {
+        if (http_header(q, "Drmq-Tasks") && !companion_origin(q->topic))
+                return READER_OF_TASKS;
+        return !reader ? READER_UNKNOWN : streq(reader, "worker") ? READER_WORKER : READER_WATCHER;
+}
+
 static int receive(struct http_request *q) {
         const char *confirms = http_header(q, "Drmq-Confirm-From");
         const char *reader = http_header(q, "Drmq-Reader");
@@ -416,9 +424,7 @@ static int receive(struct http_request *q) {
                                       .wait_usec = wait_usec,
                               },
                               (uint32_t) confirms_from,
-                              !reader                   ? READER_UNKNOWN
-                              : streq(reader, "worker") ? READER_WORKER
-                                                        : READER_WATCHER,
+                              reader_kind_of(q, reader),
                               limits,
                               &op);
         r = await_operation(q, r, op, on_received);

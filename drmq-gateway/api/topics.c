@@ -97,7 +97,7 @@ static int
 reply_with_topic(struct http_request *q, drmq_client *c, unsigned status, const char *warning) {
         const struct drmq_topic_info *t;
         const struct drmq_mirror *m = NULL;
-        char group[TOPIC_NAME_MAX + 1];
+        char group[TOPIC_NAME_MAX + 1], guess[TOPIC_NAME_MAX + 1] = "";
         json_auto_t *shards = NULL, *mirror = NULL;
         struct writer w;
         int r;
@@ -109,6 +109,8 @@ reply_with_topic(struct http_request *q, drmq_client *c, unsigned status, const 
         r = mirror ? describe(q, c, &shards, &t) : -ENOMEM;
         if (r >= 0)
                 r = client_declared_group(c, q->topic, group, sizeof(group));
+        if (r >= 0 && !group[0])
+                r = client_guessed_group(c, q->topic, guess, sizeof(guess));
         if (r < 0)
                 return r;
 
@@ -117,6 +119,10 @@ reply_with_topic(struct http_request *q, drmq_client *c, unsigned status, const 
         if (group[0]) {
                 writer_put_string(&w, ",\"group\":");
                 writer_put_json(&w, group, strlen(group));
+        }
+        if (guess[0]) {
+                writer_put_string(&w, ",\"guessed_group\":");
+                writer_put_json(&w, guess, strlen(guess));
         }
         if (warning) {
                 writer_put_string(&w, ",\"warning\":");
@@ -185,20 +191,20 @@ static int create_topic(struct http_request *q, drmq_client *c) {
         if (n_replicas > REPLICAS_MAX)
                 return http_fail(q, 422, "A replication_factor can be at most %u.", REPLICAS_MAX);
 
-        r = client_topics_create(
-                c,
-                &(const char *){ q->topic },
-                1,
-                (uint32_t) n_partitions,
-                /* if_missing= */ false,
-                (struct topic_options){ NULL,
-                                        (uint32_t) n_replicas,
-                                        is_rack_aware,
-                                        group,
-                                        http_header(q, "Drmq-Only-Sends") != NULL },
-                settings,
-                (size_t) n_settings,
-                /* ret_results= */ NULL);
+        r = client_topics_create(c,
+                                 &(const char *){ q->topic },
+                                 1,
+                                 (uint32_t) n_partitions,
+                                 /* if_missing= */ false,
+                                 (struct topic_options){ NULL,
+                                                         (uint32_t) n_replicas,
+                                                         is_rack_aware,
+                                                         group,
+                                                         http_header(q, "Drmq-Only-Sends") != NULL,
+                                                         http_header(q, "Drmq-Tasks") != NULL },
+                                 settings,
+                                 (size_t) n_settings,
+                                 /* ret_results= */ NULL);
         if (r < 0)
                 return r;
         if (group)

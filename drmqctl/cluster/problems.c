@@ -5,7 +5,9 @@
 #include <stdio.h>
 
 #include "api/jobs/unjoined.h"
+#include "api/schedule-overlap.h"
 #include "base/companions.h"
+#include "base/guessed-group.h"
 #include "base/logging.h"
 #include "base/text/job-decline.h"
 #include "dlq/job-text.h"
@@ -54,7 +56,14 @@ struct output *problems_rows(const struct problem_list *l) {
         return o;
 }
 
-/* Names the queues with jobs that are not among the topics that are @read. */
+static bool awaits_guess(const struct drmq_topic_usage *u) {
+        for (size_t i = 0; i < u->topic->n_partitions; i++)
+                if (streq(u->partitions[i].pinned_state ?: "", GUESSED_GROUP_STATE))
+                        return true;
+        return false;
+}
+
+/* Names the queues with jobs that are not among the topics that are @read, or that lack their guessed group. */
 static int name_unjoined(drmq_client *c, const json_t *read, size_t *n_named) {
         const struct drmq_topic_usage *topics;
         size_t n;
@@ -62,10 +71,20 @@ static int name_unjoined(drmq_client *c, const json_t *read, size_t *n_named) {
 
         for (size_t i = 0; r >= 0 && i < n; i++) {
                 const char *name = topics[i].topic->name;
+                const bool is_read = json_object_get(read, name);
 
-                if (topics[i].settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED &&
-                    topics[i].n_messages > 0 && !companion_origin(name) &&
-                    !json_object_get(read, name) && (*n_named)++ < NAMED_MAX)
+                if (topics[i].settings[DRMQ_SETTING_CLEANUP] != DRMQ_CLEANUP_ACKED ||
+                    topics[i].n_messages == 0 || companion_origin(name) ||
+                    (is_read && !awaits_guess(topics + i)) || (*n_named)++ >= NAMED_MAX)
+                        continue;
+                if (is_read)
+                        log_notice(
+                                "Queue %s keeps its jobs for group " RESULT_GROUP_DEFAULT
+                                ", which has not joined it. "
+                                "If its workers have another group, run: drmqctl topics alter %s --group GROUP",
+                                name,
+                                name);
+                else
                         log_notice("Queue %s has jobs, and no worker has joined it", name);
         }
         return r;
@@ -176,4 +195,33 @@ void problems_name_declined(drmq_client *c) {
         else if (n_named == 0 || n_named > NAMED_MAX || at < json_array_size(places))
                 log_notice(
                         "For all jobs that workers decline, see their logs, or drmqctl jobs list GROUP TOPIC");
+}
+
+void problems_name_skipping(drmq_client *c) {
+        const struct drmq_schedule_info *all;
+        const struct schedule_overlap *overlaps;
+        size_t n, n_named = 0;
+        const int r = client_schedules_list(c, /* name= */ NULL, &all, &overlaps, &n);
+
+        for (size_t i = 0; r >= 0 && i < n; i++) {
+                const struct schedule_overlap *x = overlaps + i;
+                const bool is_declined = streq(x->last_state, SCHEDULE_JOB_DECLINED);
+
+                if (!x->unfinished_job[0] || (!is_declined && x->n_skipped == 0) ||
+                    n_named++ >= NAMED_MAX)
+                        continue;
+                log_notice(
+                        "Schedule %s skips its occurrences, because %s job %s of %s%s",
+                        all[i].schedule.name,
+                        is_declined ? "workers decline its" : "it waits for its",
+                        x->unfinished_job,
+                        all[i].schedule.topic,
+                        is_declined
+                                ? ". If it is no longer in the code, run the worker's command with --prune-schedules"
+                                : "");
+        }
+        if (r < 0)
+                log_warning("Cannot list the schedules: %s", drmq_client_error(c));
+        if (n_named > NAMED_MAX)
+                log_notice("There are %zu more; see drmqctl schedules list", n_named - NAMED_MAX);
 }

@@ -15,3 +15,5 @@ struct output *problems_rows(const struct problem_list *l);
 void problems_name_unserved(drmq_client *c);
 /* Logs the jobs that workers keep declining, with the reasons. */
 void problems_name_declined(drmq_client *c);
+/* Logs the schedules that skip their occurrences, with the jobs for which they wait. */
+void problems_name_skipping(drmq_client *c);

@@ -377,6 +377,9 @@ static int status_show(char **args, size_t n_args, void *userdata) {
         if (problem_list_count(&s.problems, PROBLEM_TASK_UNKNOWN) > 0 &&
             s.problems.severity != SEVERITY_UNAVAILABLE)
                 problems_name_declined(v->client);
+        if (problem_list_count(&s.problems, PROBLEM_SCHEDULES_SKIPPING) > 0 &&
+            s.problems.severity != SEVERITY_UNAVAILABLE)
+                problems_name_skipping(v->client);
         if (s.problems.severity == SEVERITY_UNAVAILABLE)
                 return EXIT_UNREACHABLE;
         return problem_list_is_healthy(&s.problems) ? EXIT_DONE : EXIT_FAILED;

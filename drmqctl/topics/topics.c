@@ -9,6 +9,7 @@
 #include "api/changes.h"
 #include "api/queues.h"
 #include "base/alloc.h"
+#include "base/guessed-group.h"
 #include "base/logging.h"
 #include "base/text/job-result.h"
 #include "base/text/parse.h"
@@ -157,7 +158,7 @@ static struct output *partition_rows(const struct drmq_topic_usage *u,
 /* Says what keeps the oldest message of the largest partition that something keeps. */
 static void output_pin(struct output *o, const struct drmq_topic_usage *u) {
         const struct drmq_partition_usage *p = NULL;
-        char text[TOPIC_NAME_MAX + 150];
+        char text[TOPIC_NAME_MAX + 200];
 
         for (size_t i = 0; i < u->topic->n_partitions; i++)
                 if (u->partitions[i].pinned_state && (!p || u->partitions[i].n_bytes > p->n_bytes))
@@ -176,6 +177,8 @@ static void output_pin(struct output *o, const struct drmq_topic_usage *u) {
                 p->pinned_state,
                 streq(p->pinned_state, "skipped")
                         ? ": it started later; use another group, groups reset or topics purge"
+                : streq(p->pinned_state, GUESSED_GROUP_STATE)
+                        ? ": it has not joined; if the workers have another group, use topics alter --group"
                         : "");
         output_text(o, text);
 }
@@ -194,13 +197,15 @@ static int topics_describe(char **args, size_t n_args, void *userdata) {
                 { "Mirror of", "mirror_source", OUTPUT_TEXT },
                 { "Mirror state", "mirror_state", OUTPUT_TEXT },
                 { "Group", "group", OUTPUT_TEXT, "Declared group" },
+                { "Guess", "guessed_group", OUTPUT_TEXT, "Guessed group" },
                 { "Partitions", "partitions", OUTPUT_LIST },
         };
         struct output_column all[ELEMENTSOF(columns) + TOPIC_SETTINGS_COLUMNS_MAX];
         _cleanup_(replica_sets_freep) struct replica_sets *sets = NULL;
         _cleanup_(output_freep) struct output *o = NULL, *partitions = NULL;
         const struct view *v = userdata;
-        char transaction[BLOCKING_TEXT_MAX] = "", group[TOPIC_NAME_MAX + 1];
+        char transaction[BLOCKING_TEXT_MAX] = "", group[TOPIC_NAME_MAX + 1],
+             guess[TOPIC_NAME_MAX + 1];
         const struct drmq_mirror *mirror = NULL;
         const struct drmq_topic_usage *u;
         struct drmq_topic_usage copy; /* without what it points to */
@@ -214,6 +219,8 @@ static int topics_describe(char **args, size_t n_args, void *userdata) {
         r = drmq_topic_describe(v->client, args[0], &(const struct drmq_topic_info *){ NULL });
         if (r >= 0)
                 r = client_declared_group(v->client, args[0], group, sizeof(group));
+        if (r >= 0)
+                r = client_guessed_group(v->client, args[0], guess, sizeof(guess));
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe %s", args[0]);
         r = replica_sets_new(v->client, &sets);
@@ -252,6 +259,7 @@ static int topics_describe(char **args, size_t n_args, void *userdata) {
         output_text(o, mirror ? mirror->source : NULL);
         output_text(o, mirror ? mirror->state : NULL);
         output_text(o, group[0] ? group : NULL);
+        output_text(o, guess[0] ? guess : NULL);
         output_list(o, TAKE_PTR(partitions));
         return show_usage(v, o, &copy, 1);
 }

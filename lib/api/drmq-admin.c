@@ -10,6 +10,7 @@
 #include "api/queues.h"
 #include "api/topics.h"
 #include "base/alloc.h"
+#include "base/guessed-group.h"
 #include "base/text/format.h"
 #include "base/text/parse.h"
 
@@ -173,6 +174,35 @@ static int check_placement(drmq_client *c, struct topic_options where) {
         return 0;
 }
 
+static int on_level(int r, const ProtobufCMessage *answer, void *userdata) {
+        drmq_client *c = userdata;
+
+        if (r >= 0)
+                roster_note_feature_level(
+                        c->roster, ((const Drmq__Proto__MetadataResponse *) answer)->feature_level);
+        return r;
+}
+
+/* Appends the guess to settings from client_pack_settings(), which has left room for it. */
+static int pack_guess(drmq_client *c, char *name, Drmq__Proto__TopicSetting **packed, size_t *n) {
+        Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
+        int r = 0;
+
+        /* The level may have risen since the client connected. */
+        m.topic = &name;
+        m.n_topic = 1;
+        if (roster_feature_level(c->roster) < GUESSED_GROUP_LEVEL)
+                r = client_call(c, FRAME_METADATA, &m, on_level, c);
+        if (r < 0 || roster_feature_level(c->roster) < GUESSED_GROUP_LEVEL)
+                return r;
+        packed[*n] = client_keep(c, sizeof(*packed[*n]));
+        if (!packed[*n])
+                return client_no_memory(c);
+        drmq__proto__topic_setting__init(packed[*n]);
+        packed[(*n)++]->config = (char *) GUESSED_GROUP_FIRST;
+        return 0;
+}
+
 int client_topics_create(drmq_client *c,
                          const char *const *names,
                          size_t n,
@@ -199,6 +229,8 @@ int client_topics_create(drmq_client *c,
         if (r >= 0)
                 r = client_pack_settings(
                         c, settings, &n_settings, where.group, where.is_sender, &packed);
+        if (r >= 0 && n > 0 && where.has_tasks && !where.group)
+                r = pack_guess(c, (char *) names[0], packed, &n_settings);
         if (r < 0)
                 return r;
 

@@ -3,6 +3,7 @@
 
 #include "api/topics.h"
 #include "base/alloc.h"
+#include "base/guessed-group.h"
 
 #define PARTITIONS_PER_REQUEST 4096u
 #define FOLLOW_USEC (2 * USEC_PER_SEC)
@@ -102,12 +103,20 @@ int client_queue_count(drmq_client *c, const struct queue_info *q, struct queue_
         return r;
 }
 
-int client_declared_group(drmq_client *c, const char *name, char *dest, size_t size) {
+static int copy_config(drmq_client *c, const char *name, const char *key, char *dest, size_t size) {
         struct topics ts;
         const int r = client_ask_queues(c, name, &ts);
 
-        (void) queue_config_string(r < 0 ? NULL : ts.configs[0].text, DECLARED_GROUP, dest, size);
+        (void) queue_config_string(r < 0 ? NULL : ts.configs[0].text, key, dest, size);
         return r;
+}
+
+int client_declared_group(drmq_client *c, const char *name, char *dest, size_t size) {
+        return copy_config(c, name, DECLARED_GROUP, dest, size);
+}
+
+int client_guessed_group(drmq_client *c, const char *name, char *dest, size_t size) {
+        return copy_config(c, name, GUESSED_GROUP, dest, size);
 }
 
 static int on_group_applied(int r, const ProtobufCMessage *answer, void *rival) {

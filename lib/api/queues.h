@@ -59,6 +59,7 @@ struct topic_options {
         bool is_rack_aware;
         const char *group; /* the one to declare, or NULL */
         bool is_sender;    /* the caller only sends */
+        bool has_tasks; /* without @group, the topic gets a guess if the cluster's level allows it */
 };
 
 /* The general form of drmq_topics_create_configured() and drmq_topics_create_replicated(). */
@@ -79,6 +80,8 @@ bool client_await_group(drmq_client *c, const char *name, const char *group, cha
 int client_group_watches(drmq_client *c, const char *group, const char *topic);
 /* Copies the name of the topic's declared group, or an empty string. It leaves earlier results valid. */
 int client_declared_group(drmq_client *c, const char *name, char *dest, size_t size);
+/* Like client_declared_group(), for the guessed group (base/guessed-group.h). */
+int client_guessed_group(drmq_client *c, const char *name, char *dest, size_t size);
 /* Like drmq_member_next_skip(). It also reports whether the messages were deleted before the group joined. */
 int member_next_skip(drmq_member *m, struct drmq_skip *ret, bool *ret_is_missed);
 /* Whether drmq_member_status() has found that the member cannot get some messages, because they are corrupt. */

@@ -10,7 +10,7 @@
 struct schedule_overlap {
         bool no_overlap;
         uint64_t n_skipped;
-        char unfinished_job[32]; /* with no_overlap: PARTITION:OFFSET, or empty */
+        char unfinished_job[32]; /* for which it skips: PARTITION:OFFSET, or empty */
         char last_state[16];     /* of the last job, or empty */
 };
 

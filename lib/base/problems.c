@@ -79,7 +79,7 @@ const struct problem_type problem_types[_PROBLEM_MAX] = {
         [PROBLEM_SCHEDULES_STUCK] = { "schedules-stuck", SEVERITY_DEGRADED, LOCAL,
                 "Run \"drmqctl schedules list\" for the cause." },
         [PROBLEM_SCHEDULES_SKIPPING] = { "schedules-skipping", SEVERITY_NOTICE, LOCAL,
-                "Run \"drmqctl schedules list\" for the unfinished job. Start its workers, or cancel it." },
+                "Run \"drmqctl schedules list\" for the unfinished job. Start its workers, cancel it, or prune the schedule." },
         [PROBLEM_REDRIVE_DENIED] = { "redrive-denied", SEVERITY_DEGRADED, LOCAL,
                 "Run \"drmqctl groups describe sqs\" for the queue, and set its RedrivePolicy again." },
         [PROBLEM_TASK_UNKNOWN] = { "task-unknown", SEVERITY_DEGRADED, LOCAL,

@@ -3,8 +3,11 @@
 #include "steps/format.h"
 
 #include "base/alloc.h"
+#include "base/runs.h"
 #include "base/text/job-step.h"
 #include "drmq.h"
+
+static_assert(STEP_TOPICS_MAX <= 64, "step_topics.with_tasks has a bit for each");
 
 #define JOB_HEADERS_MAX 1000u
 #define JOB_TIME_MS_MAX (INT64_C(1) << 48)
@@ -35,15 +38,31 @@ static bool is_absent_or_within(const json_t *v, json_int_t min, json_int_t max)
                (json_is_integer(v) && json_integer_value(v) >= min && json_integer_value(v) <= max);
 }
 
-int step_check_topic(struct step_check *k, const char *topic) {
+static bool is_task(const json_t *job) {
+        static const char args[] = "\",\"args\":[";
+        const json_t *value = field(job, "value");
+        const struct run_text name =
+                run_task_of(json_string_value(value) ?: "", json_string_length(value));
+
+        return name.n > 0 && strncmp(name.p + name.n, args, strlen(args)) == 0;
+}
+
+bool step_jobs_are_tasks(const json_t *jobs) {
+        return is_task(json_array_get(jobs, 0));
+}
+
+static int check_topic(struct step_check *k, const char *topic, bool has_task) {
+        size_t i = 0;
+
         if (!topic || !topic_name_is_valid(topic))
                 return step_reject(k, -EINVAL, "\"topic\" must be the name of a queue");
-        for (size_t i = 0; i < k->topics->n; i++)
-                if (streq(k->topics->names[i], topic))
-                        return 0;
-        if (k->topics->n == STEP_TOPICS_MAX)
+        while (i < k->topics->n && !streq(k->topics->names[i], topic))
+                i++;
+        if (i == STEP_TOPICS_MAX)
                 return step_reject(k, -EMSGSIZE, "one request can send to at most 64 queues");
-        k->topics->names[k->topics->n++] = topic;
+        if (i == k->topics->n)
+                k->topics->names[k->topics->n++] = topic;
+        k->topics->with_tasks |= (uint64_t) has_task << i;
         return 0;
 }
 
@@ -121,8 +140,9 @@ static int check_job(struct step_check *k, const json_t *job, unsigned form) {
                         k,
                         -EMSGSIZE,
                         "there are more than 10000 jobs or 4000000 bytes; send a batch in parts");
-        return form & JOB_HAS_TOPIC ? step_check_topic(k, json_string_value(field(job, "topic")))
-                                    : 0;
+        return form & JOB_HAS_TOPIC
+                       ? check_topic(k, json_string_value(field(job, "topic")), is_task(job))
+                       : 0;
 }
 
 void step_job_times(const json_t *job,
@@ -185,7 +205,9 @@ int step_check_batch(struct step_check *k, const json_t *batch, bool has_queue) 
                         k, -EMSGSIZE, "a batch can have at most 1000 parts and 1000000 jobs");
         r = step_check_jobs(k, field(batch, "jobs"), 0);
         if (r >= 0 && has_queue)
-                r = step_check_topic(k, json_string_value(field(batch, "topic")));
+                r = check_topic(k,
+                                json_string_value(field(batch, "topic")),
+                                step_jobs_are_tasks(field(batch, "jobs")));
         if (r >= 0 && then)
                 r = check_job(k, then, JOB_HAS_TOPIC);
         if (r >= 0 && on_failure)

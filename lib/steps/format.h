@@ -72,8 +72,10 @@ enum job_form {
         JOB_MAY_HAVE_ID = 1 << 1,
 };
 
+/* Whether the first of the jobs has the form in which the job libraries send a task. @jobs may be NULL. */
+bool step_jobs_are_tasks(const json_t *jobs);
+
 /* These return 0, -EINVAL or -EMSGSIZE. */
-int step_check_topic(struct step_check *k, const char *topic);
 int step_check_jobs(struct step_check *k, const json_t *jobs, unsigned form);
 /* @has_queue: it has "topic" and "group". Returns the number of its jobs. */
 int step_check_batch(struct step_check *k, const json_t *batch, bool has_queue);

@@ -15,6 +15,7 @@
 #include "drmqd/core/front/relay.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/declared.h"
+#include "drmqd/core/service/groups/guessed.h"
 #include "state/groups/dead-letter.h"
 
 /* Rights on topics, partitions and groups */
@@ -243,7 +244,8 @@ static bool is_automatic(const struct check *k, const Drmq__Proto__NewTopic *t) 
  * topic that keeps finished jobs. */
 static bool is_automatic_queue(const struct check *k, const Drmq__Proto__NewTopic *t) {
         for (size_t i = 1; i < t->n_setting; i++)
-                if (!(i == 1 ? declared_by(t->setting[i]) != NULL
+                if (!(i == 1 ? declared_by(t->setting[i]) ||
+                                       streq(t->setting[i]->config, GUESSED_GROUP_FIRST)
                              : streq(t->setting[i]->config, DECLARED_BY_SENDER "=1")))
                         return false;
         return k->conn->broker->auto_create && t->partitions == 1 && t->n_setting > 0 &&

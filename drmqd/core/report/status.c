@@ -206,7 +206,7 @@ void handle_partition(struct request *r) {
                         a->last_append_ms =
                                 source_time_of(p, p->next_offset - 1, p->last_append_ms);
                 }
-                if (error == DRMQ_ERROR_NONE && usage_fill(s, q->readers, a) < 0)
+                if (error == DRMQ_ERROR_NONE && usage_fill(r->broker, s, q->readers, a) < 0)
                         lacks_memory = true;
                 if (error == DRMQ_ERROR_NONE && q->keyed_jobs)
                         a->has_keyed_jobs = usage_has_keyed_jobs(r->broker, s, a->partition_id);

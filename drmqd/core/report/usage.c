@@ -5,6 +5,7 @@
 #include "base/queue-config.h"
 #include "drmqd/core/groups/queue-sync.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/guessed.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/groups/leases/snoozes.h"
 #include "state/groups/positions/starts.h"
@@ -107,7 +108,10 @@ bool usage_has_keyed_jobs(const struct broker *b, const struct shard *s, uint64_
                shard_offset_lag(s, p, 0) > 0;
 }
 
-int usage_fill(const struct shard *s, bool with_readers, Drmq__Proto__PartitionStatus *status) {
+int usage_fill(const struct broker *b,
+               const struct shard *s,
+               bool with_readers,
+               Drmq__Proto__PartitionStatus *status) {
         const struct partition *p = state_partition(s->state, status->partition_id);
         struct listing l = { .status = status, .lowest_offset = status->next_offset };
         int r = 0;
@@ -136,6 +140,17 @@ int usage_fill(const struct shard *s, bool with_readers, Drmq__Proto__PartitionS
                 if (x->partition_id != status->partition_id)
                         break;
                 r = add_reader(&l, x->group, MAX(x->offset, status->first_offset), "uncommitted");
+        }
+
+        char guess[TOPIC_NAME_MAX + 1];
+
+        /* Any other guess names a group that is about to join. */
+        if (status->first_offset < status->next_offset &&
+            guess_is_awaited(b, s, status->partition_id, guess) &&
+            streq(guess, RESULT_GROUP_DEFAULT)) {
+                status->slowest_reader = (char *) RESULT_GROUP_DEFAULT;
+                status->slowest_offset = status->first_offset;
+                status->slowest_state = (char *) GUESSED_GROUP_STATE;
         }
 
         const struct group_start *start = p ? start_lowest(s->state, p) : NULL;

@@ -16,6 +16,7 @@
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/fetch-receive.h"
+#include "drmqd/core/service/groups/guessed.h"
 #include "drmqd/core/service/service.h"
 #include "state/groups/dispatch/group-keys.h"
 #include "state/groups/leases/group-receive.h"
@@ -37,6 +38,7 @@ struct receivers {
         bool has_news;
         uint64_t seen_index;
         struct io_timer timer;
+        struct guess_budget guess_budget;
 };
 
 struct queue_key {
@@ -550,6 +552,7 @@ void receivers_add(struct request *r,
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;
         }
+        guess_correct(r->broker, s, q->join, &s->receivers->guess_budget);
         u->n_receives++;
         list_init(&v->link);
         v->timer = (struct io_timer){ .on_timer = receive_on_timer, .userdata = v };

@@ -24,6 +24,7 @@
 struct step_topics {
         const char *names[STEP_TOPICS_MAX];
         size_t n;
+        uint64_t with_tasks; /* a bit for each name that gets jobs of tasks */
 };
 
 /* Returns @name: the topic or the group for the steps of @origin. It may be too long for a topic. */

@@ -150,7 +150,7 @@ static void take_local_size(const struct broker *b, struct row *p) {
 
         status.partition_id = p->id;
         p->is_hidden = broker_route(b, p->id, &s) != DRMQ_ERROR_NONE ||
-                       usage_fill(s, /* with_readers= */ false, &status) < 0;
+                       usage_fill(b, s, /* with_readers= */ false, &status) < 0;
         p->size = (int64_t) status.live_bytes;
 }
 

@@ -8,6 +8,7 @@
 #include "base/text/job-result.h"
 #include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/guessed.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-size.h"
 #include "state/groups/dead-letter.h"
@@ -41,6 +42,8 @@ int64_t declared_wait_ms(const struct broker *b, const struct shard *s, const st
 
         if (!tp || companion_origin(tp->topic->name))
                 return 0;
+        if (guess_is_awaited(b, s, p->id, name))
+                return POLLING_MS;
         is_declared = topic_declared_group(tp->topic, name);
         if (is_declared && !has_reader(s->state, p, name))
                 return POLLING_MS;
@@ -96,6 +99,8 @@ const char *declared_set_roles(const struct topic *t,
                 return NULL;
         for (size_t i = 0; i < q->n_setting; i++)
                 declares |= declared_by(q->setting[i]) != NULL;
+        if (declares)
+                (void) config_text_change(d->configs, GUESSED_GROUP);
         (void) queue_config_string(t->policy.configs, DECLARED_GROUP, old, sizeof(old));
         (void) queue_config_string(d->configs, DECLARED_GROUP, name, sizeof(name));
         if (!streq(old, name) || (declares && may_write))
@@ -147,14 +152,17 @@ static void on_withdrawn(struct node_call *c, struct node_response *response) {
 bool declared_withdraw(struct request *r, const Drmq__Proto__GroupChangeRequest *q, size_t n) {
         Drmq__Proto__TopicSetting line = DRMQ__PROTO__TOPIC_SETTING__INIT, *lines = &line;
         Drmq__Proto__TopicAlterRequest alter = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
+        const struct state *metadata = broker_metadata_state(r->broker);
         const struct topic *t = NULL;
         struct withdrawal *x;
 
         for (size_t i = 0; !t && i < n; i++) {
-                t = topic_declaring(
-                        broker_metadata_state(r->broker), q->partition[i]->partition_id, q->group);
-                if (t && topic_is_mirrored(t))
-                        t = NULL;
+                const uint64_t id = q->partition[i]->partition_id;
+                const struct topic_partition *tp = state_topic_partition(metadata, id);
+
+                if (tp && !topic_is_mirrored(tp->topic) &&
+                    (topic_declaring(metadata, id, q->group) || topic_guesses(tp->topic, q->group)))
+                        t = tp->topic;
         }
         if (!t)
                 return false;
@@ -165,7 +173,7 @@ bool declared_withdraw(struct request *r, const Drmq__Proto__GroupChangeRequest 
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return true;
         }
-        line.config = (char *) DECLARED_GROUP;
+        line.config = (char *) (topic_guesses(t, q->group) ? GUESSED_GROUP : DECLARED_GROUP);
         alter.name = t->name;
         alter.version = topic_version(t);
         alter.setting = &lines;

@@ -4,7 +4,8 @@
 /*
  * Keeps cleanup=acked from deleting jobs whose workers have not arrived yet.
  *
- *  I1  A partition deletes no finished job while it lacks its topic's declared group (state/groups/settings/reserved.h).
+ *  I1  A partition deletes no finished job while it lacks its topic's declared group (state/groups/settings/reserved.h),
+ *      or its guessed one (guessed.h).
  *  I2  A new topic deletes none for a few seconds, because workers that wait for a topic find it by polling.
  *  I3  That wait lasts for groups.join_grace if nothing shows which group has the workers: the topic declares none, is not
  *      an SQS queue, and has no group with the libraries' default name.
@@ -33,6 +34,6 @@ const char *declared_set_roles(const struct topic *t,
                                struct topic_draft *d);
 /* Returns a group other than @group that decides a partition of @t on this shard, or NULL. */
 const char *declared_rival(const struct shard *s, const struct topic *t, const char *group);
-/* Before the group is deleted from the first @n partitions, removes the declarations that would bring it back. Returns
- * true if the request has failed or is deferred. */
+/* Before the group is deleted from the first @n partitions, removes the declarations and guesses that name it.
+ * Returns true if the request has failed or is deferred. */
 bool declared_withdraw(struct request *r, const Drmq__Proto__GroupChangeRequest *q, size_t n);

@@ -7,6 +7,7 @@
 #include "drmqd/core/groups/idle.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/guessed.h"
 #include "drmqd/core/service/jobs/job-count.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/shard/lag.h"
@@ -137,9 +138,14 @@ static unsigned visit(const struct group_item *item, void *userdata) {
         return group_item_cost(item, p);
 }
 
-static bool has_group(const struct state *s, const struct partition *p) {
+/* Other groups than a guessed one are mere readers. */
+static bool has_workers(const struct unserved *x, const struct partition *p) {
+        const struct state *s = x->shard->state;
         const struct map_node *n = state_position_from(s, p->id, "");
+        char guess[TOPIC_NAME_MAX + 1];
 
+        if (guess_is_awaited(x->broker, x->shard, p->id, guess))
+                return false;
         return groups_first_of(&s->groups, p) ||
                (n && CONTAINER_OF(n, struct position, by_key)->partition_id == p->id);
 }
@@ -153,7 +159,7 @@ static bool walk_partitions(struct unserved *x, int64_t *budget) {
                 const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
                 const struct group_item item = { .name = "", .partition_id = p->id };
                 const struct topic_partition *tp =
-                        is_queue(p) && !has_group(s, p) ? place_of(x, p) : NULL;
+                        is_queue(p) && !has_workers(x, p) ? place_of(x, p) : NULL;
 
                 if (*budget <= 0)
                         return false;

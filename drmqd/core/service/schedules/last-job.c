@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/service/schedules/last-job.h"
 
+#include "base/text/job-decline.h"
 #include "base/text/job-result.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/id-guard.h"
 #include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/shard/lag.h"
+#include "state/groups/leases/snoozes.h"
 #include "state/groups/positions/backlog.h"
 #include "state/groups/settings/reserved.h"
 #include "state/groups/jobs/roles.h"
+#include "state/topics/schedule-message.h"
 
 /* As far as this node's replicas show. */
 static bool has_lease_group(const struct broker *b, const struct topic *t) {
@@ -63,10 +66,43 @@ static bool has_run(const struct schedule_status *status) {
         return status->skips.has_run || status->run_offset > 0;
 }
 
+static bool is_of_app(const struct schedule *x) {
+        struct schedule_message m;
+
+        (void) schedule_message_decode(x->message, x->message_bytes, &m);
+        for (const struct record_header *h = m.headers; h < m.headers + m.n_headers; h++)
+                if (h->key_size == strlen(SCHEDULE_HEADER_APP) &&
+                    memcmp(h->key, SCHEDULE_HEADER_APP, h->key_size) == 0)
+                        return true;
+        return false;
+}
+
+static uint64_t last_offset_of(const struct schedule_status *status) {
+        return MAX(status->last_offset, status->run_offset);
+}
+
+bool schedule_is_declined(const struct shard *s,
+                          const struct schedule *x,
+                          const struct schedule_status *status) {
+        struct group *g = groups_deciding(s->state, x->partition_id);
+        const uint64_t offset = last_offset_of(status);
+        const struct waiting *w;
+
+        if (!g || (status->n_fired == 0 && !has_run(status)))
+                return false;
+        w = group_waiting(g, offset);
+        /* A lease does not show that its job was declined before, but the skips do. */
+        return (w ? w->is_declined && !waiting_is_snoozed(w)
+                  : !x->no_overlap && status->skips.n_in_row > 0 && group_lease(g, offset)) &&
+               job_is_unfinished(s, x->partition_id, g, offset) && is_of_app(x);
+}
+
 uint64_t schedule_unfinished_end(const struct broker *b,
                                  const struct shard *s,
                                  const struct schedule *x,
                                  const struct schedule_status *status) {
+        if (schedule_is_declined(s, x, status))
+                return last_offset_of(status) + 1;
         if (!x->no_overlap || !state_partition(s->state, x->partition_id))
                 return 0;
         if (status->n_fired > 0 && is_unfinished(b, s, x->partition_id, status->last_offset))
@@ -119,11 +155,13 @@ const char *schedule_last_state(const struct broker *b,
         const struct partition *p = state_partition(s->state, x->partition_id);
         const struct groups *gs = &s->state->groups;
         struct group *g = groups_deciding(s->state, x->partition_id);
-        uint64_t offset = MAX(status->last_offset, status->run_offset);
+        uint64_t offset = last_offset_of(status);
         enum run_end end;
 
         if (!p || (status->n_fired == 0 && !has_run(status)))
                 return "";
+        if (schedule_is_declined(s, x, status) && !group_lease(g, offset))
+                return SCHEDULE_JOB_DECLINED;
         if (g)
                 offset = job_last_offset(gs, p->id, offset, g->name);
         if (is_unfinished(b, s, p->id, offset))

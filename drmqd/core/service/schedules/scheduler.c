@@ -23,7 +23,7 @@
 /* An occurrence that waits for a quota is a problem of the cluster only after this time. */
 #define THROTTLED_MS 60000
 #define WARNINGS_PER_MINUTE 10u
-/* This many skips in a row give a notice. */
+/* This many skips in a row give a notice. A declined job gives it at once. */
 #define SKIPS_NOTICED 3u
 
 /* The leader's state for a schedule, or for the status of a removed one. */
@@ -203,7 +203,8 @@ static bool plan_examine(struct scheduler *sc,
         plan_set_skipping(sc,
                           p,
                           !x->is_paused && problem == SCHEDULE_OK &&
-                                  item->status.skips.n_in_row >= SKIPS_NOTICED &&
+                                  (item->status.skips.n_in_row >= SKIPS_NOTICED ||
+                                   schedule_is_declined(sc->shard, x, &item->status)) &&
                                   schedule_unfinished_end(sc->broker, sc->shard, x, &item->status) >
                                           0);
         plan_queue(sc,
@@ -461,9 +462,10 @@ void scheduler_run(struct scheduler *sc,
         else if (unfinished_end > 0) /* I4 */
                 request_fail(r,
                              DRMQ_ERROR_CONFLICT,
-                             "Schedule %s allows no overlap, and its job %" PRIu32 ":%" PRIu64
+                             "Schedule %s %s, and its job %" PRIu32 ":%" PRIu64
                              " is unfinished. Wait for that job, or cancel it",
                              x->name,
+                             x->no_overlap ? "allows no overlap" : "was declined by a worker",
                              sc->run_partition,
                              unfinished_end - 1);
         else {

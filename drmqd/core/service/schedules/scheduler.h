@@ -10,7 +10,8 @@
  *  I2  In each term, nothing fires before shard 0 is current here. So this leader knows every change that
  *      an earlier one knew, and a status without a definition belongs to a schedule that was removed.
  *  I3  An occurrence that cannot be appended stays due.
- *  I4  With no_overlap, nothing is appended while the last job is unfinished. By I1, the applied state knows that job.
+ *  I4  With no_overlap, nothing is appended while the last job is unfinished, and likewise by I3 of last-job.h.
+ *      By I1, the applied state knows that job.
  */
 
 #include "drmqd/core/conn/request.h"

@@ -307,7 +307,7 @@ void send_step(struct attempt *x,
                const char *group,
                const json_t *step);
 /* Asks for a queue to be created, as a sender's first job does. A later attempt sees whether it exists. */
-void send_creation(struct attempt *x, const char *name);
+void send_creation(struct attempt *x, const char *name, bool has_tasks);
 /* Asks what has become of a job. @on_done also gets the error OFFSET_OUT_OF_RANGE. */
 void send_lookup(struct attempt *x,
                  const struct topic *t,

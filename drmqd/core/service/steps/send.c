@@ -11,6 +11,7 @@
 #include "batch/partitioner.h"
 #include "drmqd/core/conn/quota.h"
 #include "drmqd/core/conn/reserve.h"
+#include "drmqd/core/service/groups/guessed.h"
 #include "drmqd/core/service/jobs/job-find.h"
 #include "drmqd/core/service/jobs/job-terms.h"
 #include "drmqd/core/service/jobs/results.h"
@@ -189,20 +190,24 @@ static const char *author_name(const struct attempt *x) {
                        : "";
 }
 
-void send_creation(struct attempt *x, const char *name) {
+void send_creation(struct attempt *x, const char *name, bool has_tasks) {
         Drmq__Proto__TopicCreateRequest q = DRMQ__PROTO__TOPIC_CREATE_REQUEST__INIT;
         Drmq__Proto__NewTopic topic = DRMQ__PROTO__NEW_TOPIC__INIT, *topics = &topic;
-        Drmq__Proto__TopicSetting acked = DRMQ__PROTO__TOPIC_SETTING__INIT, *settings = &acked;
+        Drmq__Proto__TopicSetting acked = DRMQ__PROTO__TOPIC_SETTING__INIT, guess = acked;
+        Drmq__Proto__TopicSetting *settings[] = { &acked, &guess };
         struct step_call c = { .attempt = x };
 
         (void) snprintf(c.topic, sizeof(c.topic), "%s", name);
         acked.tag = POLICY_CLEANUP;
         acked.value = CLEANUP_ACKED;
+        guess.config = (char *) GUESSED_GROUP_FIRST;
         topic.name = c.topic;
         topic.partitions = 1;
         topic.if_missing = true;
-        topic.setting = &settings;
-        topic.n_setting = 1;
+        topic.setting = settings;
+        topic.n_setting =
+                has_tasks && attempt_metadata(x)->cluster.feature_level >= GUESSED_GROUP_LEVEL ? 2
+                                                                                               : 1;
         q.topic = &topics;
         q.n_topic = 1;
         q.charged_user_id = reserve_user_named(x->runner->broker, author_name(x));

@@ -53,19 +53,19 @@ static bool is_within_quota(struct attempt *x) {
 }
 
 /* The queue has been deleted since the step was stored. */
-static void create_queue(struct attempt *x, const char *name) {
+static void create_queue(struct attempt *x, const char *name, const json_t *jobs) {
         if (!rights_allow_creation(x, name)) {
                 attempt_fail(x, TROUBLE_LASTING, "topic %s does not exist", name);
                 return;
         }
-        send_creation(x, name);
+        send_creation(x, name, step_jobs_are_tasks(jobs));
         attempt_fail(
                 x, TROUBLE_PASSING, "topic %s cannot be created; check limits.partitions", name);
 }
 
 /* Returns the topic, and the partition count to place jobs by, if the step may send there. */
 static const struct topic *
-admit(struct attempt *x, const char *name, const char *group, uint32_t *ret_n) {
+admit(struct attempt *x, const char *name, const char *group, const json_t *jobs, uint32_t *ret_n) {
         const char *topics = step_term(x->terms, STEP_TOPICS),
                    *counts = step_term(x->terms, STEP_PARTITIONS);
         const struct topic *t = state_topic(attempt_metadata(x), name);
@@ -90,7 +90,7 @@ admit(struct attempt *x, const char *name, const char *group, uint32_t *ret_n) {
         if (!rights_allow_send(x, name, group))
                 return NULL;
         if (!t) {
-                create_queue(x, name);
+                create_queue(x, name, jobs);
                 return NULL;
         }
         *ret_n = word[0] && parse_uint64_range(count, 1, t->n_partitions, &n) >= 0
@@ -153,7 +153,7 @@ static void send_unit(struct attempt *x, const char *topic, const json_t *jobs) 
         if (!u->is_admitted && (u->has_failed || !order_admit(x, &j.after)))
                 return;
         u->is_admitted = true;
-        j.topic = admit(x, topic, /* group= */ NULL, &j.n_partitions);
+        j.topic = admit(x, topic, /* group= */ NULL, jobs, &j.n_partitions);
         while (j.topic && !u->is_started && may_call(x) && !(is_serial && u->has_failed)) {
                 const json_t *job = json_array_get(jobs, u->n_items);
                 const bool has_key = text_of(job, "key");
@@ -198,7 +198,11 @@ static void forward_batch(struct attempt *x, json_t *batch) {
                 fail_malformed(x, "the name of its queue is reserved");
                 return;
         }
-        queue = admit(x, text_of(batch, "topic"), text_of(batch, "group"), &n);
+        queue = admit(x,
+                      text_of(batch, "topic"),
+                      text_of(batch, "group"),
+                      json_object_get(batch, "jobs"),
+                      &n);
         tp = queue ? results_target(x->runner->broker,
                                     x->runner->shard,
                                     queue->partitions[0],
@@ -348,7 +352,7 @@ static void send_part(
                 .on_done = on_part_sent,
         };
 
-        j.topic = admit(x, queue, j.group, &j.n_partitions);
+        j.topic = admit(x, queue, j.group, jobs, &j.n_partitions);
         if (!headers)
                 fail_no_memory(x);
         if (!headers || !j.topic || !is_within_quota(x))
