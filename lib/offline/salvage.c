@@ -1073,7 +1073,7 @@ static void tell_lease(struct byte_writer *w,
 static int salvage_group(struct writer_log *l, struct group *was) {
         const uint64_t partition_id = was->partition->id;
         struct byte_writer w = {};
-        struct group *g;
+        struct group *g = NULL;
         int r;
 
         if (!state_partition(l->state, partition_id))
