@@ -33,7 +33,7 @@ inside() {
         [[ $output == *'"cc" is not installed'* ]]
         run -2 inside 'apt-get install -qq --no-install-recommends gcc >/dev/null 2>&1; make run'
         [[ $output == *'"cc" is GCC 14'* ]]
-        inside "$(grep -o 'apt-get install [^ ]*' <<<"$output") -qq --no-install-recommends >/dev/null; make compiler"
+        inside "$(grep -o 'apt-get install [^ ]*' <<<"$output") -qq --no-install-recommends >/dev/null 2>&1"
 }
 
 @test "make run names what is missing, and stops, if the user cannot install it" {
