@@ -209,6 +209,7 @@ int sender_init(struct sender *s, drmq_client *c, const struct sender_config *co
                 .ids = { .client = c,
                          .options = { .partitioner = config->partitioner,
                                       .replace = config->replace,
+                                      .is_new_send = true,
                                       .until_finished = config->until_finished } },
                 .is_compressed = config->codec != DRMQ_CODEC_NONE,
                 .is_tuned = config->acks != DRMQ_ACKS_ALL || config->batch_bytes > 0 ||

@@ -68,7 +68,9 @@ int produce_once(struct produce *p, const char *key) {
 }
 
 static const char *row_keys_of(struct produce *p) {
-        return p->replaces && !p->is_ingest ? http_header(p->request, "Drmq-Row-Keys") : NULL;
+        return (p->replaces || !p->until_finished) && !p->is_ingest
+                       ? http_header(p->request, "Drmq-Row-Keys")
+                       : NULL;
 }
 
 /* Unlike the key of a request, that of a row also counts in another request, and for another user. */
@@ -82,11 +84,13 @@ static int send_message(struct produce *p, size_t i) {
         if (p->replaces)
                 options->replace = p->replace[i];
         options->request_index = i;
-        if (keys && options->replace.replaces) {
+        if (keys) {
                 options->request_key = memcpy(key, keys + i * ROW_KEY_LENGTH, ROW_KEY_LENGTH);
                 options->request_index = 0;
-                options->other_senders = SENDERS_OF_ROWS;
+                options->is_new_send = true;
         }
+        if (keys && options->replace.replaces)
+                options->other_senders = SENDERS_OF_ROWS;
         r = id_queue_send(p->queue, p->ids[i], p->messages + i, p->priorities[i]);
         *options = before;
         return r;
@@ -128,10 +132,14 @@ static void pump_ids(void *userdata) {
 int produce_with_ids(struct produce *p, const char *key) {
         struct http_request *q = p->request;
         const char *others = p->is_ingest ? NULL : http_header(q, "Drmq-Other-Senders");
+        const char *send_key = p->is_ingest ? NULL : http_header(q, "Drmq-Send-Key");
         const char *row_keys = row_keys_of(p);
 
         if (key && check_key(q, key) < 0)
                 return -EINVAL;
+        if (send_key && (!*send_key || strlen(send_key) > DRMQ_IDEMPOTENCY_KEY_MAX))
+                return http_fail(
+                        q, 400, "Drmq-Send-Key must have 1 to %u bytes.", DRMQ_IDEMPOTENCY_KEY_MAX);
         if (row_keys && strlen(row_keys) != p->n_messages * ROW_KEY_LENGTH)
                 return http_fail(q,
                                  400,
@@ -153,7 +161,8 @@ int produce_with_ids(struct produce *p, const char *key) {
                 .options = { .partitioner = p->partitioner,
                              .window_ms = p->id_window_ms,
                              .until_finished = p->until_finished,
-                             .request_key = key,
+                             .is_new_send = send_key,
+                             .request_key = key ?: send_key,
                              .other_senders = others,
                              .needs_topic = p->needs_topic },
                 .on_ready = pump_ids,

@@ -434,6 +434,7 @@ int operation_send_with_id(drmq_client *c,
                                             .other_senders =
                                                     names_others ? options->other_senders : NULL,
                                             .tokens = key ? &token : NULL,
+                                            .takes_free_ids = options->is_new_send,
                                             .origin = { options->origin_partition_id,
                                                         options->origin_offset,
                                                         options->letter_partition_id },

@@ -14,10 +14,12 @@ struct id_options {
         struct replace_terms replace;
         size_t request_index; /* of the message in its request, which can replace an id several times */
         enum drmq_partitioner partitioner;
-        uint32_t window_ms;      /* an id counts only for this time; 0: no limit */
-        bool needs_topic;        /* never create the topic */
-        bool until_finished;     /* an id counts only while its job is unfinished */
-        const char *request_key; /* optional, with until_finished: the same in a repeated request */
+        uint32_t window_ms;  /* an id counts only for this time; 0: no limit */
+        bool needs_topic;    /* never create the topic */
+        bool until_finished; /* an id counts only while its job is unfinished */
+        bool is_new_send;    /* it may take the id of a job that was cancelled or has expired */
+        const char
+                *request_key; /* optional, with one of those two: the same in a repeated request */
         const char *other_senders; /* optional: their ids count too (base/text/senders.h) */
         /* Of a redrive: where the message died (a partition id of 0: unknown), and the partition of its letter. */
         uint64_t origin_partition_id, origin_offset, letter_partition_id;

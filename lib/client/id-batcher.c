@@ -39,8 +39,9 @@ struct id_send {
 };
 
 static uint64_t pack_options(const struct once_config *c) {
-        return (uint64_t) c->max_age_ms << 32 | c->partitioner << 4 | !c->max_waits_ms << 3 |
-               c->until_finished << 2 | c->ignores_keys << 1 | c->needs_topic;
+        return (uint64_t) c->max_age_ms << 32 | c->partitioner << 5 | c->takes_free_ids << 4 |
+               !c->max_waits_ms << 3 | c->until_finished << 2 | c->ignores_keys << 1 |
+               c->needs_topic;
 }
 
 static int queue_compare(const void *key, const struct map_node *n) {
@@ -273,7 +274,8 @@ int id_send_new(struct id_batcher *b,
         s->queue = q;
         s->message.topic = q->topic;
         s->chain = chain;
-        s->token = config->until_finished ? once_token(roster, config, 0) : 0;
+        s->token = config->until_finished || config->takes_free_ids ? once_token(roster, config, 0)
+                                                                    : 0;
         s->max_wait_ms = config->max_waits_ms ? *config->max_waits_ms : 0;
         s->on_done = config->on_done;
         s->userdata = config->userdata;

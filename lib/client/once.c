@@ -22,8 +22,8 @@
 #define PARTITION_BITS ID_PARTITION_BITS
 
 struct item {
-        struct producer_message message; /* points into once.bytes and once.headers */
-        uint32_t partition;
+        struct producer_message message;   /* points into once.bytes and once.headers */
+        uint32_t partition, own_partition; /* the first may be that of an earlier send */
         uint64_t offset;
 
         /* With ids. */
@@ -33,6 +33,7 @@ struct item {
                 *replaced; /* the first item with the same id, whose partition this one shares */
         const struct item *original; /* an earlier item with the same id; this one is not sent */
         bool is_pinned;              /* the home has recorded its partition */
+        bool is_free;                /* its next request has takes_id */
         bool is_stored, is_duplicate, replaced_other_task;
 };
 
@@ -47,7 +48,7 @@ struct once {
         char *topic, *key, *other_senders;
         uint64_t fingerprint;
         enum partitioner partitioner;
-        bool is_id, ignores_keys, needs_topic, until_finished, replaces;
+        bool is_id, ignores_keys, needs_topic, until_finished, replaces, has_tokens;
         uint32_t max_age_ms;
         struct once_origin origin;
         struct item *items;
@@ -194,12 +195,16 @@ static int item_compare(const void *a, const void *b) {
         return r != 0 ? r : CMP(x, y); /* both are in one array */
 }
 
-/* Lists the items that are still to be sent. */
+/* Lists the items that are still to be sent. Free ids need requests of their own, which must not change the order. */
 static void once_sort(struct once *o) {
         o->n_sorted = 0;
-        for (struct item *item = o->items; item < o->items + o->n_items; item++)
-                if (!item->is_stored && !item->original)
-                        o->sorted[o->n_sorted++] = item;
+        for (struct item *item = o->items; item < o->items + o->n_items; item++) {
+                if (item->is_stored || item->original)
+                        continue;
+                if (o->n_sorted > 0 && item->is_free != o->sorted[0]->is_free)
+                        break;
+                o->sorted[o->n_sorted++] = item;
+        }
         if (o->n_places > 1)
                 qsort(o->sorted, o->n_sorted, sizeof(o->sorted[0]), item_compare);
 }
@@ -223,6 +228,7 @@ static const struct item *once_place(struct once *o) {
                 else
                         item->partition = partitioner_pick(
                                 PARTITIONER_MURMUR2, item->id, strlen(item->id), o->n_partitions);
+                item->own_partition = item->partition;
                 if (item->partition >= o->n_partitions)
                         return item;
         }
@@ -415,7 +421,7 @@ static void once_list_ids(struct once *o, struct byte_writer *w) {
 static void once_send(struct once *o, uint64_t shard) {
         _cleanup_(byte_writer_done) struct byte_writer ids = {};
         _cleanup_(mem_freep) uint64_t *tokens =
-                o->until_finished ? new (uint64_t, 2 * o->n_sorted) : NULL;
+                o->has_tokens ? new (uint64_t, 2 * o->n_sorted) : NULL;
         Drmq__Proto__ProduceRequest m = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
         Drmq__Proto__ProduceKey key = DRMQ__PROTO__PRODUCE_KEY__INIT;
         int r;
@@ -427,7 +433,8 @@ static void once_send(struct once *o, uint64_t shard) {
         key.is_id = o->is_id;
         key.other_senders = o->other_senders ?: key.other_senders;
         key.max_age_ms = o->max_age_ms;
-        key.until_finished = o->until_finished;
+        key.takes_id = o->sorted[0]->is_free;
+        key.until_finished = o->until_finished || key.takes_id;
         key.n_partitions = o->n_partitions;
         key.is_placed = shard != o->places[0].shard;
         m.atomic = true;
@@ -447,7 +454,7 @@ static void once_send(struct once *o, uint64_t shard) {
         key.max_wait_ms = tokens && o->replaces ? tokens + o->n_sorted : NULL;
         for (; key.max_wait_ms && key.n_max_wait_ms < o->n_sorted; key.n_max_wait_ms++)
                 key.max_wait_ms[key.n_max_wait_ms] = o->sorted[key.n_max_wait_ms]->max_wait_ms;
-        r = ids.failed || (o->until_finished && !tokens) ? -ENOMEM : once_pack(o);
+        r = ids.failed || (o->has_tokens && !tokens) ? -ENOMEM : once_pack(o);
         o->call.sent_body = o->body;
         if (r >= 0)
                 r = call_start_with(&o->call,
@@ -544,6 +551,21 @@ static bool once_take_known(struct once *o, const struct known_id *rows, size_t 
         return n > 0;
 }
 
+/* The items start again at the home. Returns false if the response is not valid. */
+static bool once_take_free(struct once *o, const Drmq__Proto__ProduceOnceResponse *m) {
+        for (size_t i = 0; i < m->n_free_id; i++) {
+                struct item *item =
+                        m->free_id[i] < o->n_sorted ? o->sorted[m->free_id[i]] : nullptr;
+
+                if (!item || item->is_free || !o->has_tokens || o->until_finished)
+                        return false;
+                item->is_free = true;
+                item->is_stored = item->is_duplicate = item->is_pinned = false;
+                item->partition = item->own_partition;
+        }
+        return true;
+}
+
 /* Returns false if the response is not valid. */
 static bool once_take_ids(struct once *o, const Drmq__Proto__ProduceOnceResponse *m) {
         const struct known_id only = { .fingerprint = le64_of(m->fingerprint),
@@ -575,7 +597,7 @@ static void once_on_id(struct once *o, const Drmq__Proto__ProduceOnceResponse *m
         uint32_t last = 0;
         bool needs_home = false;
 
-        if (!once_take_ids(o, m)) {
+        if (!once_take_ids(o, m) || !once_take_free(o, m)) {
                 once_fail_locally(o, -EPROTO);
                 return;
         }
@@ -648,7 +670,7 @@ static void once_start(struct once *o, const struct once_config *config) {
                         return;
                 }
         r = once_copy(o, config->messages, config->ids, config->n_messages);
-        for (size_t i = 0; o->until_finished && i < o->n_items; i++)
+        for (size_t i = 0; o->has_tokens && i < o->n_items; i++)
                 o->items[i].token = once_token(o->roster, config, i);
         for (size_t i = 0; config->max_waits_ms && i < o->n_items; i++)
                 o->items[i].max_wait_ms = config->max_waits_ms[i];
@@ -673,6 +695,7 @@ int once_new(struct roster *c, const struct once_config *config, struct once **r
         o->needs_topic = config->needs_topic;
         o->max_age_ms = config->max_age_ms;
         o->until_finished = config->until_finished;
+        o->has_tokens = config->until_finished || config->takes_free_ids;
         o->replaces = config->max_waits_ms;
         o->origin = config->origin;
         o->on_done = config->on_done;

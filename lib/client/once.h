@@ -16,6 +16,10 @@
  * has stored nothing. One request can carry many messages with an id each. An id that lasts until its job has finished
  * cannot identify a repetition, so each send of it has a token, which the shards store like an ordinary id.
  *
+ * The id of a job that was cancelled or has expired before its first attempt is *free* for a send with a new token. The
+ * shard reports that instead of a duplicate. The message is then sent like one that lasts until its job has finished,
+ * except that a job that has run meanwhile also makes it a duplicate.
+ *
  * A job that replaces another skips the home. It goes to its own partition, unless the shard names that of an
  * unfinished job with its id.
  *
@@ -47,8 +51,9 @@ struct once_config {
         bool until_finished; /* an id is a duplicate only while its job is unfinished */
         /* With is_id and several messages: a valid id for each, at most PRODUCE_IDS_MAX. @key is the first. */
         const char *const *ids;
-        /* With until_finished: a number for each message, which is the same when its send is repeated. Optional. */
+        /* With is_id: a number for each message, which is the same when its send is repeated. Optional. */
         const uint64_t *tokens;
+        bool takes_free_ids; /* an ordinary id has a token too */
         /* With until_finished: the jobs replace those with their ids. Each has its longest wait, or 0. Optional. */
         const uint64_t *max_waits_ms;
         struct once_origin origin; /* of the only message */

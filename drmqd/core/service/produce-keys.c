@@ -11,6 +11,7 @@
 #include "drmqd/core/conn/reserve.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/abandoned.h"
 #include "drmqd/core/service/jobs/id-moves.h"
 #include "drmqd/core/service/jobs/job-find.h"
 #include "drmqd/core/service/produce-step.h"
@@ -111,8 +112,9 @@ bool produce_keys_is_known(const struct produce_keys *ks,
         const struct produce_key *x = ks->keys + i;
         const struct id_claim *claim = ks->claims + i;
         const struct key *k = produce_keys_find(ks, i, s, now_ms);
-        const struct key *sent =
-                x->has_token ? keys_find(&s->state->keys, &x->token, now_ms) : NULL;
+        const struct key *sent = x->has_token && ks->until_finished
+                                         ? keys_find(&s->state->keys, &x->token, now_ms)
+                                         : NULL;
 
         if (sent && (sent->n_results > 0 || is_elsewhere(ks, sent, s)))
                 return report_key(sent, ret);
@@ -134,6 +136,30 @@ bool produce_keys_is_known(const struct produce_keys *ks,
         if (!k || (k->n_results == 0 && x->is_in_doubt))
                 return false;
         return (!ks->until_finished || claim->key.hash == 0) && report_key(k, ret);
+}
+
+bool produce_keys_is_free(const struct produce_keys *ks,
+                          size_t i,
+                          const struct shard *s,
+                          const struct known_id *known) {
+        const struct topic_partition *home =
+                state_topic_partition(broker_metadata_state(ks->broker), ks->topic_id);
+        const uint64_t number = le64_get(known->fingerprint) & ID_PARTITION_BITS;
+        const uint64_t end = le64_get(known->end_offset);
+        const struct produce_key *x = ks->keys + i;
+        const struct topic_partition *tp;
+        const struct key *sent;
+
+        if (!ks->has_tokens || !x->has_token || !abandoned_ids_are_enabled(ks->broker) ||
+            end == 0 || !home || number >= home->topic->n_partitions)
+                return false;
+        sent = keys_find(&s->state->keys, &x->token, s->state->time_ms);
+        if ((sent && sent->n_results > 0) || (x->ended.rank > 0 && x->ended.rank < RANK_ABANDONED))
+                return false;
+        tp = home->topic->partitions[number];
+        if (broker_shard_of(ks->broker, tp) == s->number)
+                return job_is_abandoned(s, tp, end - 1);
+        return x->ended.rank > 0 && x->ended.partition == number && x->ended.offset == end - 1;
 }
 
 void produce_keys_write_jobs(struct produce_keys *ks,
@@ -169,8 +195,15 @@ void produce_keys_write_jobs(struct produce_keys *ks,
                                              &x->job,
                                              task.p,
                                              task.n);
-                        if (x->job.hash != 0)
+                        if (x->job.hash != 0) {
                                 job_id_text_encode(&ids, s->base_offset + (uint64_t) i, x->text);
+                                job_end_write_expiry(w,
+                                                     ks->broker,
+                                                     shard,
+                                                     s->partition_id,
+                                                     s->base_offset + (uint64_t) i,
+                                                     s->expires_at_ms);
+                        }
                         if (ks->replaces) {
                                 replace_check_task(ks, x, shard, s->partition_id, task);
                                 replace_write(w, shard, x, s, s->base_offset + (uint64_t) i);
@@ -315,7 +348,7 @@ static void add_key(struct produce_keys *ks, struct hasher *h, const void *text,
                 ks->keys[ks->n].job = ks->claims[ks->n].key = job_key_of(h->user, text, n);
         if (h->shares_ids)
                 ks->keys[ks->n].job.sender = ks->claims[ks->n].key.sender = JOB_SENDER_SHARED;
-        if (ks->until_finished)
+        if (ks->until_finished || (ks->has_tokens && ks->keys[ks->n].job.hash != 0))
                 add_token(ks, h, text, n);
         if ((h->tries_both && !ks->until_finished && try_hash(ks, h, !is_named, text, n)) ||
             try_hash(ks, h, is_named, text, n) || (h->shares_ids && try_shared(ks, h, text, n)) ||
@@ -462,6 +495,17 @@ has_queue_ids(const struct request *r, const struct shard *s, const Drmq__Proto_
                 s->state->keys.queue_ids.n_keys > 0);
 }
 
+/* The ids of a stream never become free, so their tokens are not stored. */
+static bool has_queue(const struct produce_keys *ks, const struct shard *s) {
+        const struct topic *t =
+                state_topic_partition(broker_metadata_state(ks->broker), ks->topic_id)->topic;
+
+        for (uint32_t i = 0; i < t->n_partitions; i++)
+                if (partition_is_queue(s, t->partitions[i]))
+                        return true;
+        return false;
+}
+
 int produce_keys_new(const struct request *r,
                      struct shard *s,
                      const Drmq__Proto__ProduceKey *q,
@@ -511,6 +555,11 @@ int produce_keys_new(const struct request *r,
         ks->topic_id = q->topic_id;
         /* An id with a time limit is one of SQS, whose messages have ids of their own. */
         ks->records_jobs = q->is_id && (q->max_age_ms == 0 || q->until_finished);
+        ks->takes_id = ks->until_finished && q->takes_id;
+        ks->has_tokens =
+                ks->records_jobs && !ks->until_finished && q->n_token > 0 && has_queue(ks, s);
+        /* Any login may repeat the row of an outbox. */
+        h.shares_tokens |= ks->has_tokens || ks->takes_id;
         scope_init(&h.by_name, topic, strlen(topic) + 1, user, q->is_id);
         scope_init(&h.by_id, &id, sizeof(id), user, q->is_id);
         if (h.shares_ids || h.shares_tokens)
@@ -596,6 +645,21 @@ static size_t claim_stored_ids(struct produce_keys *ks, struct shard *s, size_t 
         return has_doubt ? n + ks->n : n;
 }
 
+/* Lets a job that has ended hold an id whose key has been evicted or is about to be replaced. */
+static void hold_by_ended(struct produce_keys *ks, size_t i, struct shard *s) {
+        const struct ended_job *job = &ks->keys[i].ended;
+        struct id_claim *claim = ks->claims + i;
+        struct known_id known;
+
+        if (claim->is_held || job->rank == 0 || (!claim->asks_others && !ks->is_placed) ||
+            (ks->takes_id ? job->rank >= RANK_ABANDONED
+                          : produce_keys_is_known(ks, i, s, shard_append_time_ms(s), &known)))
+                return;
+        claim->is_held = true;
+        claim->partition = job->partition;
+        claim->offset = job->offset;
+}
+
 bool produce_keys_check_jobs(struct produce_keys *ks,
                              struct request *r,
                              struct shard *s,
@@ -608,6 +672,8 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
                 .replaces = ks->replaces,
                 .yields = ks->of_step && q->step->parent_end > 0,
                 .stores = !ks->has_duplicate,
+                .reports_ended = ks->takes_id ||
+                                 (!ks->until_finished && abandoned_ids_are_enabled(ks->broker)),
         };
         size_t n;
 
@@ -618,6 +684,8 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
         n = claim_stored_ids(ks, s, claim_for_others(ks));
         if (!id_guard_check(r, &guard, ks->claims, n, handler))
                 return false;
+        for (size_t i = 0; i < n; i++)
+                ended_job_merge(&ks->keys[i % ks->n].ended, ks->claims[i].ended);
         for (size_t i = ks->n; i < n; i++) /* I3 of jobs/id-moves.h */
                 if (ks->claims[i].is_stored_id && !ks->claims[i].is_held)
                         id_claim_resolve(ks->claims + i,
@@ -628,6 +696,8 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
         for (size_t i = 0; ks->has_duplicate && i < ks->n; i++)
                 if (ks->claims[i].is_held && leads_to_holder(ks, i, s))
                         ks->claims[i].is_held = false;
+        for (size_t i = 0; i < ks->n; i++)
+                hold_by_ended(ks, i, s);
         for (size_t i = 0; ks->replaces && i < ks->n; i++) {
                 ks->keys[i].has_predecessor = ks->claims[i].is_held;
                 ks->claims[i].is_held &=
@@ -636,8 +706,9 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
         }
         for (size_t i = 0; i < ks->n; i++)
                 ks->has_holder |= ks->claims[i].is_held;
-        /* If this leader has been replaced, the job may have finished. */
-        if (ks->has_holder && ks->until_finished &&
+        /* If this leader has been replaced, the job may have finished or been cancelled. */
+        if ((ks->has_holder || (ks->has_tokens && ks->has_duplicate)) &&
+            (ks->until_finished || ks->has_tokens) &&
             request_await(r, AWAITED_SHARDS, &s->number, 1, handler))
                 return false;
         ks->has_duplicate |= ks->has_holder;

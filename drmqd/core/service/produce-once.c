@@ -98,21 +98,27 @@ static void answer_with_key(struct request *r,
 static void answer_list(const struct key_wait *w) {
         Drmq__Proto__ProduceOnceResponse answer = DRMQ__PROTO__PRODUCE_ONCE_RESPONSE__INIT;
         _cleanup_(mem_freep) struct known_id *rows = new (struct known_id, w->keys->n);
+        _cleanup_(mem_freep) uint32_t *free_ids = new (uint32_t, w->keys->n);
         const int64_t now_ms = shard_append_time_ms(w->shard);
         uint64_t offset;
         size_t n = 0;
 
-        if (!rows) {
+        if (!rows || !free_ids) {
                 fail_no_memory(w->request);
                 return;
         }
         for (size_t i = 0; w->keys->has_duplicate && i < w->keys->n; i++) {
                 if (!produce_keys_is_known(w->keys, i, w->shard, now_ms, rows + n))
                         continue;
-                w->request->broker->metrics.n_duplicates += le64_get(rows[n].end_offset) > 0;
+                if (produce_keys_is_free(w->keys, i, w->shard, rows + n))
+                        free_ids[answer.n_free_id++] = (uint32_t) i;
+                else
+                        w->request->broker->metrics.n_duplicates +=
+                                le64_get(rows[n].end_offset) > 0;
                 rows[n++].index = le64_of(i);
         }
         answer.is_duplicate = w->keys->has_duplicate;
+        answer.free_id = free_ids;
         answer.known_ids =
                 (ProtobufCBinaryData){ .data = (uint8_t *) rows, .len = n * sizeof(*rows) };
         if (!w->keys->is_list && n > 0) { /* for steps, and for clients that send no lists */
@@ -137,10 +143,10 @@ static void on_key_applied(struct waiter *waiter, int error) {
         if (!request_is_wanted(w->request))
                 request_drop(w->request);
         /* The job that was in flight may have finished already. */
-        else if (error >= 0 && ks->until_finished && ks->ticket > 0)
+        else if (error >= 0 && (ks->until_finished || ks->has_tokens) && ks->ticket > 0)
                 produce_judge(w->request);
         else if (error >= 0 && (ks->is_list || ks->has_holder || ks->has_foreign ||
-                                (ks->until_finished && ks->has_duplicate)))
+                                ((ks->until_finished || ks->has_tokens) && ks->has_duplicate)))
                 answer_list(w);
         else if (!k)
                 fail_on_shard(w->request,

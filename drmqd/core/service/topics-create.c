@@ -106,7 +106,20 @@ static uint32_t change_reach(struct change *c,
         return n - t->n_partitions;
 }
 
-/* The settings were validated when the request arrived. They are in the entry that creates the topic. */
+/* The Kafka front end sends only the config if its value is the default of a stream. */
+static bool names_dedup_scope(const Drmq__Proto__NewTopic *t) {
+        const char *name = policy_config_name(POLICY_SHARED_IDS);
+
+        for (size_t i = 0; i < t->n_setting; i++)
+                if (t->setting[i]->config[0]
+                            ? strncmp(t->setting[i]->config, name, strlen(name)) == 0
+                            : t->setting[i]->tag == POLICY_SHARED_IDS)
+                        return true;
+        return false;
+}
+
+/* The settings were validated when the request arrived. They are in the entry that creates the topic. The senders of a
+ * new queue share their ids by default, so that a second login cannot double a unique job. */
 static void
 write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto__NewTopic *t) {
         const struct companion *kind =
@@ -122,6 +135,9 @@ write_settings(const struct change *c, struct byte_writer *w, const Drmq__Proto_
                 d.policy.values[POLICY_CLEANUP] = CLEANUP_ACKED;
         if (policy_change(&d, t->setting, t->n_setting))
                 return;
+        if (!kind && !t->mirror && d.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED &&
+            !names_dedup_scope(t))
+                d.policy.values[POLICY_SHARED_IDS] = 1;
         (void) redrive_set_owner(
                 c->broker, &d, t->setting, t->n_setting, owner_of(&c->author, c->author_groups));
         topic_draft_write(w, t->name, /* t= */ NULL, &d);

@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/conn/node-call.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/abandoned.h"
 #include "drmqd/core/service/jobs/id-moves.h"
 #include "drmqd/core/service/jobs/job-call.h"
 #include "proto/table.h"
@@ -34,12 +35,6 @@ static void scope_done(struct scope *x) {
         mem_free(x->partitions);
 }
 
-/* Whether the partition's messages are known to be jobs, and not a stream that nobody ever finishes. */
-static bool is_queue(const struct shard *s, const struct topic_partition *tp) {
-        return tp->topic->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED ||
-               job_deciding_group(s, tp->id, /* group= */ 0);
-}
-
 /* Returns false if the request has failed. */
 static bool scope_init(struct scope *x, struct request *r, const struct id_guard *guard) {
         const struct topic_partition *home =
@@ -57,7 +52,7 @@ static bool scope_init(struct scope *x, struct request *r, const struct id_guard
                 const struct topic_partition *tp = x->topic->partitions[i];
 
                 if (job_records_mark(&guard->shard->state->groups.ids, tp->id) != 0 &&
-                    (!guard->is_ordinary || is_queue(guard->shard, tp)))
+                    (!guard->is_ordinary || partition_is_queue(guard->shard, tp)))
                         x->partitions[x->n_partitions++] = tp;
         }
         return true;
@@ -88,6 +83,26 @@ bool job_is_unfinished(const struct shard *s,
                                                    : !job_is_finished(g, offset);
 }
 
+/* A job that was replaced has passed its id on. A change of the topic's scope forgets the ids of finished jobs. */
+static void note_ended(const struct shard *s,
+                       const struct topic_partition *tp,
+                       const struct job_record *job,
+                       struct id_claim *claim) {
+        const uint64_t age_ms =
+                (uint64_t) MAX(shard_now_ms(s) - (int64_t) job->sent_ms, INT64_C(0));
+
+        if (job->key.sender != claim->key.sender ||
+            age_ms > (uint64_t) s->state->keys.window.age_ms ||
+            job_was_replaced(s, tp->id, job->offset))
+                return;
+        ended_job_merge(&claim->ended,
+                        (struct ended_job){
+                                1 + (uint32_t) MIN(age_ms, (uint64_t) RANK_ABANDONED - 2) +
+                                        (job_is_abandoned(s, tp, job->offset) ? RANK_ABANDONED : 0),
+                                tp->number,
+                                job->offset });
+}
+
 static void find_holder_in(const struct id_guard *guard,
                            const struct topic_partition *tp,
                            struct id_claim *claim) {
@@ -115,6 +130,8 @@ static void find_holder_in(const struct id_guard *guard,
                         (job_is_unfinished(
                                  s, tp->id, job_deciding_group(s, tp->id, /* group= */ 0), end) ||
                          (other && job_is_unfinished(s, tp->id, other, end)));
+                if (guard->reports_ended && !claim->is_held && claim->offset == r->offset)
+                        note_ended(s, tp, r, claim);
         }
 }
 
@@ -146,6 +163,7 @@ static bool find_holder(const struct scope *x, struct id_claim *claim) {
         if (claim->is_stored_id)
                 return id_claim_find_stored(x->guard->shard, claim);
         claim->is_held = false;
+        claim->ended = (struct ended_job){};
         for (size_t i = 0; i < x->n_partitions && !claim->is_held; i++)
                 find_holder_in(x->guard, x->partitions[i], claim);
         return claim->is_held || (head_key_ticket(head, &hash) == 0 &&
@@ -233,6 +251,21 @@ static void inquiry_advance(struct inquiry *q) {
                 q->handler(r);
 }
 
+/* Returns 0 unless the row of a response describes a job that has ended. */
+static uint32_t rank_of(const struct job_id_row *question, const struct job_id_row *response) {
+        return le32_get(question->kind) == JOB_ID_UNFINISHED ? le32_get(response->kind) : 0;
+}
+
+static bool is_preferred(const struct job_id_row *question,
+                         const struct job_id_row *response,
+                         const struct job_id_row *best) {
+        if (le64_get(best->end_offset) == 0)
+                return true;
+        if (rank_of(question, response) != rank_of(question, best))
+                return rank_of(question, response) < rank_of(question, best);
+        return le32_get(question->partition) == le32_get(response->partition);
+}
+
 static void on_response(struct node_call *c, struct node_response *response) {
         struct inquiry *q = CONTAINER_OF(c, struct question, call)->inquiry;
         const struct job_id_row *held = (const void *) response->table.data;
@@ -245,8 +278,7 @@ static void on_response(struct node_call *c, struct node_response *response) {
         for (size_t i = 0; i < response->table.size / sizeof(*held); i++) {
                 struct job_id_row *row = inquiry_find(q, held + i);
 
-                if (row && (le64_get(row[q->n_rows].end_offset) == 0 ||
-                            le32_get(row->partition) == le32_get(held[i].partition)))
+                if (row && is_preferred(row, held + i, row + q->n_rows))
                         row[q->n_rows] = held[i];
         }
         inquiry_advance(q);
@@ -268,6 +300,7 @@ static void ask_shard(struct inquiry *q, const struct scope *x, uint64_t shard, 
         m.is_ordinary = q->is_ordinary;
         m.defers = q->defers;
         m.replaces = x->guard->replaces;
+        m.reports_ended = x->guard->reports_ended;
         *question = (struct question){ .call.on_done = on_response, .inquiry = q };
         q->n_pending++;
         node_call_start(b,
@@ -350,14 +383,21 @@ take_results(struct request *r, const struct scope *x, struct id_claim *claims, 
 
         for (struct id_claim *claim = claims; claim < claims + n; claim++) {
                 const struct job_id_row wanted = row_of(&claim->key), *row;
+                struct ended_job found = {};
 
                 if (!is_open(claim))
                         continue;
                 row = inquiry_find(q, &wanted);
-                claim->is_held = row && le64_get(row[q->n_rows].end_offset) > 0;
+                if (row && le64_get(row[q->n_rows].end_offset) > 0) {
+                        found = (struct ended_job){ rank_of(row, row + q->n_rows),
+                                                    le32_get(row[q->n_rows].partition),
+                                                    le64_get(row[q->n_rows].end_offset) - 1 };
+                        claim->is_held = found.rank == 0;
+                }
+                ended_job_merge(&claim->ended, found);
                 if (claim->is_held) {
-                        claim->partition = le32_get(row[q->n_rows].partition);
-                        claim->offset = le64_get(row[q->n_rows].end_offset) - 1;
+                        claim->partition = found.partition;
+                        claim->offset = found.offset;
                 } else if ((!q->is_ordinary || claim->is_stored_id) && (!row || !is_valid)) {
                         if (q->error == DRMQ_ERROR_NONE || q->error == DRMQ_ERROR_BUSY)
                                 fail_contended(r);
@@ -423,7 +463,7 @@ bool id_guard_check(struct request *r,
                 has_stored_id |= claims[i].is_stored_id;
         }
         if (!needs_others || (guard->is_ordinary && !has_stored_id && !x.defers &&
-                              !is_queue(guard->shard, x.topic->partitions[0])))
+                              !partition_is_queue(guard->shard, x.topic->partitions[0])))
                 return true;
         if (r->id_inquiry && !take_results(r, &x, claims, n))
                 return false;
@@ -492,7 +532,8 @@ static void answer_ids(struct request *r, bool has_marks) {
                                    m->topic_id,
                                    m->group[0] ? m->group : NULL,
                                    m->is_ordinary,
-                                   .replaces = m->replaces };
+                                   .replaces = m->replaces,
+                                   .reports_ended = m->reports_ended };
         if (!scope_init(&x, r, &guard))
                 return;
         if (!m->is_ordinary)
@@ -517,6 +558,11 @@ static void answer_ids(struct request *r, bool has_marks) {
                            (!is_known || !gives_way(r->broker, s, m, &row))) {
                         fail_contended(r);
                         return;
+                } else if (claim.ended.rank > 0) {
+                        row.end_offset = le64_of(claim.ended.offset + 1);
+                        row.partition = le32_of(claim.ended.partition);
+                        row.kind = le32_of(claim.ended.rank);
+                        byte_writer_bytes(&held, &row, sizeof(row));
                 }
         }
         if (held.failed)

@@ -22,6 +22,20 @@ struct group;
 struct proposal;
 struct shard;
 
+/* The job that an id was last used for within the de-duplication window. Abandoned jobs (abandoned.h) come last. */
+struct ended_job {
+        uint32_t rank; /* the lowest is preferred; 0: there is no such job */
+        uint32_t partition;
+        uint64_t offset;
+};
+
+constexpr uint32_t RANK_ABANDONED = UINT32_C(1) << 31;
+
+static inline void ended_job_merge(struct ended_job *best, struct ended_job other) {
+        if (other.rank > 0 && (best->rank == 0 || other.rank < best->rank))
+                *best = other;
+}
+
 struct id_claim {
         struct job_key key;                    /* if its hash is 0, the claim is ignored */
         uint64_t own_partition_id, own_offset; /* of a retry: the job's first position */
@@ -34,6 +48,7 @@ struct id_claim {
         bool is_held;
         uint32_t partition;
         uint64_t offset;
+        struct ended_job ended; /* with reports_ended, unless the id is held */
 };
 
 struct id_guard {
@@ -46,6 +61,7 @@ struct id_guard {
         bool replaces; /* the jobs that other senders have sent to replace count too */
         bool yields;   /* they also count while they are in flight (I1) */
         bool stores;   /* I4: the request has no duplicate so far */
+        bool reports_ended;
 };
 
 /* Sets the results of the claims. Returns false if the request has failed, or was deferred to @handler. */

@@ -17,6 +17,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/abandoned.h"
 #include "drmqd/core/service/jobs/job-call.h"
 #include "drmqd/core/service/jobs/job-find.h"
 #include "proto/table.h"
@@ -403,12 +404,16 @@ static void write_operations(struct job_call *call) {
                         coordinator_ask(c, &call->ask, on_applied);
                 if (g)
                         jobs_write(coordinator_write(c), GROUP_OP_RUN, g->id, item->offset);
-                else if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL)
-                        jobs_write(coordinator_write(c),
-                                   GROUP_OP_CANCEL_FINAL,
-                                   call->partition_id,
-                                   item->offset);
-                else
+                else if (action_of(call) == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL) {
+                        struct byte_writer *w = coordinator_write(c);
+
+                        jobs_write(w, GROUP_OP_CANCEL_FINAL, call->partition_id, item->offset);
+                        job_end_write_cancel(w,
+                                             call->request->broker,
+                                             call->shard,
+                                             call->partition_id,
+                                             item->offset);
+                } else
                         jobs_write(coordinator_write(c),
                                    GROUP_OP_DISCARD,
                                    call->partition_id,

@@ -140,7 +140,7 @@ struct step_call {
         char topic[TOPIC_NAME_MAX + 1];
         uint32_t partition; /* the number */
         size_t n_jobs, n_bytes;
-        bool is_placed;
+        bool is_placed, takes_id;
 
         uint64_t shard;
         usec_t begun_usec;
@@ -149,7 +149,7 @@ struct step_call {
         /* The response. */
         enum drmq_error error;
         char *text;
-        bool is_duplicate, has_offset;
+        bool is_duplicate, has_offset, is_free;
         uint64_t offset, fingerprint;
         Drmq__Proto__ResultState state;
         struct byte_writer table, body;

@@ -62,6 +62,7 @@ static void on_response(struct node_call *call, struct node_response *response) 
                 c->is_duplicate = m->is_duplicate;
                 c->fingerprint = m->fingerprint;
                 c->has_offset = m->n_offset > 0;
+                c->is_free = m->n_free_id > 0;
                 c->offset = c->has_offset ? m->offset[0] : 0;
         }
         if (response->table.size > 0)
@@ -489,7 +490,8 @@ static void send_id(struct attempt *x,
                     const struct topic *t,
                     const json_t *job,
                     uint32_t partition,
-                    bool is_placed) {
+                    bool is_placed,
+                    bool takes_id) {
         const struct topic_partition *tp = t->partitions[partition],
                                      *to = is_placed ? tp : t->partitions[0];
         Drmq__Proto__ProduceKey key = key_of(text_of(job, "dedup_id"));
@@ -505,7 +507,10 @@ static void send_id(struct attempt *x,
         parcel_init(&p, x);
         p.parent = yields ? &parent : NULL;
         key.is_id = true;
-        key.n_token = key.n_max_wait_ms = key.until_finished = step_job_replaces(job);
+        key.takes_id = c.takes_id = takes_id;
+        key.until_finished = step_job_replaces(job) || takes_id;
+        key.n_max_wait_ms = step_job_replaces(job);
+        key.n_token = 1;
         key.token = &token;
         key.max_wait_ms = &max_wait_ms;
         key.is_placed = c.is_placed = is_placed;
@@ -524,6 +529,15 @@ static void on_id_done(struct step_call *c) {
         const struct topic *t = state_topic(attempt_metadata(c->attempt), c->topic);
         const uint32_t partition = (uint32_t) (c->fingerprint & ID_PARTITION_BITS);
 
+        if (c->is_free && t) {
+                send_id(c->attempt,
+                        t,
+                        c->job,
+                        place(c->job, text_of(c->job, "dedup_id"), t->n_partitions),
+                        /* is_placed= */ false,
+                        /* takes_id= */ true);
+                return;
+        }
         if (c->has_offset)
                 return;
         if ((c->is_placed && !step_job_replaces(c->job)) || !t || partition >= t->n_partitions)
@@ -532,7 +546,7 @@ static void on_id_done(struct step_call *c) {
                              "the partition for an id of topic %s is not known",
                              c->topic);
         else
-                send_id(c->attempt, t, c->job, partition, /* is_placed= */ true);
+                send_id(c->attempt, t, c->job, partition, /* is_placed= */ true, c->takes_id);
 }
 
 void send_job_with_id(struct attempt *x,
@@ -543,7 +557,8 @@ void send_job_with_id(struct attempt *x,
                 t,
                 job,
                 place(job, text_of(job, "dedup_id"), n_partitions),
-                /* is_placed= */ step_job_replaces(job));
+                /* is_placed= */ step_job_replaces(job),
+                /* takes_id= */ false);
 }
 
 void send_step(struct attempt *x,
