@@ -296,33 +296,9 @@ static int reply_unknown_id(struct http_request *q, drmq_client *c, int64_t comp
         return http_reply_problem(q, problem);
 }
 
-/* Appends a warning if @job is both a position and an id. Return: as job_check_ambiguity(). */
-static int
-warn_of_ambiguity(struct http_request *q, drmq_client *c, const char *job, json_t **warnings) {
-        char text[JOB_WARNING_SIZE];
-        const int r = job_check_ambiguity(c, q->topic, job, text);
-
-        if (r > 0) {
-                *warnings = *warnings ?: json_array();
-                (void) json_array_append_new(*warnings, json_string(text));
-        }
-        return r;
-}
-
-/* @results and @warnings may be NULL. */
-static int
-reply_error(struct http_request *q, drmq_client *c, int r, json_t *results, json_t *warnings) {
-        json_t *problem = http_problem_of_errno(q, r, drmq_client_error(c));
-
-        (void) json_object_set(problem, "results", results);
-        (void) json_object_set(problem, "warnings", warnings);
-        return http_reply_problem(q, problem);
-}
-
 static int find_job(struct http_request *q, drmq_client *c) {
         char position[JOB_ID_SIZE], first[JOB_ID_SIZE];
         const char *job = http_query(q, "job");
-        json_auto_t *warnings = NULL;
         struct job_description d;
         struct drmq_job_id id;
         int r;
@@ -331,7 +307,6 @@ static int find_job(struct http_request *q, drmq_client *c) {
                 return -EINVAL;
         if (!job)
                 return http_fail(q, 400, "\"job\" must be the id or the position of a job.");
-        (void) warn_of_ambiguity(q, c, job, &warnings);
         if (strncmp(job, "id:", strlen("id:")) == 0) {
                 const char *senders = http_header(q, "Drmq-Senders") ?: "";
                 int64_t complete_ms;
@@ -350,11 +325,11 @@ static int find_job(struct http_request *q, drmq_client *c) {
         if (r > 0)
                 r = client_describe_job(c, q->topic, http_query(q, "group"), id, &d);
         if (r < 0)
-                return warnings ? reply_error(q, c, r, /* results= */ NULL, warnings) : r;
+                return r;
 
         /* clang-format off */
         return http_reply_json(q, 200, json_pack(
-                "{ss ss so so so ss sI sb sI so so so so so so sb so so so sO*}",
+                "{ss ss so so so ss sI sb sI so so so so so so sb so so so}",
                 "job", job_id_format(d.position, position),
                 "first_job", job_id_format(d.first_position, first),
                 "group", text_or_null(d.group),
@@ -373,8 +348,7 @@ static int find_job(struct http_request *q, drmq_client *c) {
                 "has_result", d.has_result,
                 "progress", text_or_null(d.progress),
                 "exit_status", number_or_null(d.exit_status > 0, d.exit_status),
-                "error", text_or_null(d.error),
-                "warnings", warnings));
+                "error", text_or_null(d.error)));
         /* clang-format on */
 }
 
@@ -383,8 +357,8 @@ static int find_job(struct http_request *q, drmq_client *c) {
 struct change {
         struct drmq_job_id *ids; /* NULL: all dead letters */
         size_t n_ids;
-        json_t *results, *warnings;
-        bool cannot_find_ids, has_filter;
+        json_t *results;
+        bool has_filter;
         size_t n_done, n_failed;
         usec_t deadline_usec;
         bool lacks_memory;
@@ -393,7 +367,6 @@ struct change {
 static void change_done(struct change *x) {
         mem_free(x->ids);
         json_decref(x->results);
-        json_decref(x->warnings);
 }
 
 /* Adds the job, or a result if no job has its id. */
@@ -403,9 +376,8 @@ add_job(struct change *x, struct http_request *q, drmq_client *c, const json_t *
         const char *text = json_string_value(job);
         struct drmq_job_id *id = x->ids + x->n_ids;
         char number[JOB_ID_SIZE];
-        int r = 1;
+        int r;
 
-        id->partition = DRMQ_PARTITION_ANY;
         if (text && strlen(text) == json_string_length(job))
                 r = job_resolve(c, q->topic, text, id);
         else if (!json_get_uint(job, &id->offset))
@@ -413,10 +385,10 @@ add_job(struct change *x, struct http_request *q, drmq_client *c, const json_t *
                                  400,
                                  "\"jobs\"[%zu] must be an offset, \"PARTITION:OFFSET\" or an id.",
                                  i);
-        if (!text)
+        else {
                 (void) snprintf(number, sizeof(number), "%" PRIu64, id->offset);
-        if (r > 0 && !x->cannot_find_ids)
-                x->cannot_find_ids = warn_of_ambiguity(q, c, text ?: number, &x->warnings) < 0;
+                r = job_resolve(c, q->topic, text = number, id);
+        }
         x->n_ids += r > 0;
         if (r == 0)
                 x->lacks_memory |=
@@ -489,21 +461,18 @@ static int on_result(const struct drmq_job_result *result, void *userdata) {
 
 /* @r: the result of the library call. An error after some results is reported together with them. */
 static int change_reply(struct change *x, struct http_request *q, drmq_client *c, int r) {
+        json_t *problem;
+
         if (x->lacks_memory)
                 return http_fail_errno(q, -ENOMEM, NULL);
         if (r >= 0)
-                return http_reply_json(q,
-                                       200,
-                                       json_pack("{sO sb sO*}",
-                                                 "results",
-                                                 x->results,
-                                                 "more",
-                                                 r > 0,
-                                                 "warnings",
-                                                 x->warnings));
+                return http_reply_json(
+                        q, 200, json_pack("{sO sb}", "results", x->results, "more", r > 0));
         if (json_array_size(x->results) == 0)
-                return x->warnings ? reply_error(q, c, r, /* results= */ NULL, x->warnings) : r;
-        return reply_error(q, c, r, x->results, x->warnings);
+                return r;
+        problem = http_problem_of_errno(q, r, drmq_client_error(c));
+        (void) json_object_set(problem, "results", x->results);
+        return http_reply_problem(q, problem);
 }
 
 static int cancel_jobs(struct http_request *q, drmq_client *c) {

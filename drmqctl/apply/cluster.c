@@ -33,6 +33,17 @@ static void add_number(struct plan *p, struct item *section, enum key key, uint6
                 (void) ADD(p, section, key, .number = number, .is_implied = section->is_implied);
 }
 
+/* A new queue shares its ids, so --prune keeps that scope, and an export names the other one. */
+static void add_queue_scope(struct plan *p, struct item *topic, uint64_t scope) {
+        if (scope == DRMQ_DEDUP_SCOPE_TOPIC ||
+            (!p->wanted && !is_internal(KIND_TOPIC, topic->name)))
+                (void) ADD(p,
+                           topic,
+                           KEY_TOPIC_SETTING + DRMQ_SETTING_DEDUP_SCOPE,
+                           .number = scope,
+                           .is_implied = scope == DRMQ_DEDUP_SCOPE_TOPIC);
+}
+
 static int read_settings(struct plan *p) {
         const struct drmq_config_key *keys;
         size_t n = 0;
@@ -170,7 +181,11 @@ static int read_topics(struct plan *p) {
                     !config_text_find(topics[i].text, DECLARED_BY_SENDER))
                         (void) ADD(p, topic, KEY_GROUP, .data = group);
                 for (unsigned k = 0; k < TOPIC_SETTINGS; k++)
-                        add_number(p, topic, KEY_TOPIC_SETTING + k, topics[i].settings[k]);
+                        if (k == DRMQ_SETTING_DEDUP_SCOPE &&
+                            topics[i].settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED)
+                                add_queue_scope(p, topic, topics[i].settings[k]);
+                        else
+                                add_number(p, topic, KEY_TOPIC_SETTING + k, topics[i].settings[k]);
                 topic->is_implied |= !is_own && bytes_are_zero(topics[i].settings,
                                                                TOPIC_SETTINGS * sizeof(uint64_t));
         }

@@ -80,6 +80,8 @@ static int send_topic(const struct plan *p, const struct change *c, size_t n) {
         drmq_client *client = p->view->client;
         /* The changes, and whether they need --yes, follow from the topic as it was read. */
         const uint64_t version = items_number(&p->present, KIND_TOPIC, t->name, KEY_SECTION);
+        const struct item *scope = items_find(
+                p->wanted, KIND_TOPIC, t->name, KEY_TOPIC_SETTING + DRMQ_SETTING_DEDUP_SCOPE);
         struct topic_settings s = {};
         const char *group = NULL;
         uint32_t n_partitions = 0;
@@ -94,6 +96,10 @@ static int send_topic(const struct plan *p, const struct change *c, size_t n) {
                         s.items[s.n++] =
                                 (struct drmq_topic_setting){ c[k].item->key - KEY_TOPIC_SETTING,
                                                              new_number(c + k) };
+        /* The scope "user" is no change, but a new queue would not get it by default. */
+        if (t->key == KEY_SECTION && scope && scope->number == DRMQ_DEDUP_SCOPE_USER)
+                s.items[s.n++] =
+                        (struct drmq_topic_setting){ DRMQ_SETTING_DEDUP_SCOPE, scope->number };
         if (t->key == KEY_SECTION && !c->wanted)
                 return dead_names_delete_topic(
                         client, &p->letters, t->name, version, p->deletes_letters || p->is_trial);

@@ -568,13 +568,12 @@ static bool is_listed(const struct view *v, char **names, uint32_t partition, ui
 static int
 parse_job(const struct view *v, char **args, uint32_t *ret_partition, uint64_t *ret_offset) {
         struct drmq_job_id id;
-        const int r = job_resolve(v->client, args[1], args[2], &id);
+        const int r = job_resolve_typed(v->client, args[1], args[2], &id);
 
         if (r <= 0) {
                 (void) connect_error(v->client, r ?: -ENOENT, "Cannot find the job");
                 return r == -EINVAL ? EXIT_USAGE : r ?: EXIT_FAILED;
         }
-        (void) jobs_warn_of_ambiguity(v, args[1], args + 2, 1);
         if (id.partition == DRMQ_PARTITION_ANY)
                 return parse_offset(args[2], ret_offset)
                                ?: find_partition(v, args[1], ret_partition);

@@ -465,7 +465,7 @@ static int resolve_jobs(struct wait *w, struct named_job *jobs, size_t n) {
 
                 if (j->is_resolved)
                         continue;
-                r = job_resolve(c, w->topic, j->name, &j->position) ?: -ENOENT;
+                r = job_resolve_typed(c, w->topic, j->name, &j->position) ?: -ENOENT;
                 if (r > 0)
                         r = client_describe_job(c, w->topic, arg_group, j->position, &d);
                 if (r < 0 && r != -ENOENT)
@@ -486,7 +486,6 @@ static int wait_for_jobs(struct wait *w, char **names, size_t n) {
                 return log_oom();
         for (size_t i = 0; i < n; i++)
                 jobs[i].name = names[i];
-        (void) jobs_warn_of_ambiguity(w->view, w->topic, names, n);
         while ((r = resolve_jobs(w, jobs, n)) < 0) {
                 r = wait_pause(w, r);
                 if (r < 0)

@@ -269,20 +269,6 @@ static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
 
 /* ---- Show ---- */
 
-size_t jobs_warn_of_ambiguity(const struct view *v, const char *topic, char **jobs, size_t n) {
-        char warning[JOB_WARNING_SIZE];
-        size_t n_ambiguous = 0;
-        int r = 0;
-
-        for (size_t i = 0; r >= 0 && i < n; i++) {
-                r = job_check_ambiguity(v->client, topic, jobs[i], warning);
-                if (r > 0)
-                        log_warning("%s", warning);
-                n_ambiguous += r > 0;
-        }
-        return n_ambiguous;
-}
-
 /* Where the output of a failed attempt is. The dashboard has the same rules in jobs/journal.ts. */
 struct journal_hint {
         char machine[RUN_TEXT_MAX + 1], command[1024];
@@ -381,8 +367,7 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
         struct drmq_job_id id;
         int r;
 
-        (void) jobs_warn_of_ambiguity(v, args[0], args + 1, 1);
-        r = job_resolve(v->client, args[0], args[1], &id) ?: -ENOENT;
+        r = job_resolve_typed(v->client, args[0], args[1], &id) ?: -ENOENT;
         if (r > 0)
                 r = client_describe_job(v->client, args[0], arg_group, id, &d);
         if (r < 0) {
@@ -442,14 +427,11 @@ change_init(struct change *x, const struct view *v, const char *verb, char **arg
         *x = (struct change){ .view = v, .verb = verb };
         if (n_args == 1)
                 return 0;
-        if (jobs_warn_of_ambiguity(v, args[0], args + 1, n_args - 1) > 0 && isatty(STDIN_FILENO) &&
-            view_confirm("Do you want to %s by position?", verb) != 0)
-                return EXIT_FAILED;
         x->ids = new (struct drmq_job_id, n_args);
         if (!x->ids)
                 return log_oom();
         for (size_t i = 1; i < n_args; i++) {
-                const int r = job_resolve(v->client, args[0], args[i], x->ids + x->n_ids);
+                const int r = job_resolve_typed(v->client, args[0], args[i], x->ids + x->n_ids);
 
                 if (r <= 0)
                         (void) connect_error(v->client, r ?: -ENOENT, "Cannot %s a job", verb);

@@ -3,9 +3,6 @@
 
 #include "drmqctl/view.h"
 
-/* Warns of each argument that is a position and also the id of another job. Returns their number. */
-size_t jobs_warn_of_ambiguity(const struct view *v, const char *topic, char **jobs, size_t n);
-
 /* Finds out how a finished job has ended, as "groups why" does. The state is "done" or "gone" if that is unknown.
  * Return: 0; a negative errno, logged. */
 int groups_find_end(const struct view *v,

@@ -51,45 +51,51 @@ int job_id_parse(const char *text, struct drmq_job_id *ret) {
         return 0;
 }
 
+/* A caller who may not look up ids gets the position. Return: 1; -EINVAL @text is also the id of another job. */
+static int
+check_position(drmq_client *c, const char *topic, const char *text, struct drmq_job_id position) {
+        char other[JOB_ID_SIZE];
+        struct job_description d;
+        struct drmq_job_id named;
+        const int r = client_find_job(c, topic, text, &named);
+
+        if (r <= 0)
+                return r == 0 || r == -EACCES || r == -ENOENT || strchr(text, ':') ? 1 : r;
+        if (client_describe_job(c, topic, /* group= */ nullptr, position, &d) >= 0 &&
+            d.first_position.partition == named.partition &&
+            d.first_position.offset == named.offset)
+                return 1;
+        client_say(
+                c,
+                "%.41s could be a position, but it is also the id of job %s. Write id:%.41s for that job, or %s%.41s for the position",
+                text,
+                job_id_format(named, other),
+                text,
+                strchr(text, ':') ? "0" : "0:",
+                text);
+        return -EINVAL;
+}
+
+int job_resolve_typed(drmq_client *c,
+                      const char *topic,
+                      const char *text,
+                      struct drmq_job_id *ret) {
+        return job_id_parse(text, ret) >= 0 ? check_position(c, topic, text, *ret)
+                                            : job_resolve(c, topic, text, ret);
+}
+
 int job_resolve(drmq_client *c, const char *topic, const char *text, struct drmq_job_id *ret) {
         const size_t n = strlen("id:"), n_digits = strspn(text, "0123456789");
         int r;
 
         if (job_id_parse(text, ret) >= 0)
-                return 1;
+                return ret->partition == DRMQ_PARTITION_ANY ? check_position(c, topic, text, *ret)
+                                                            : 1;
         r = client_find_job(c, topic, strncmp(text, "id:", n) == 0 ? text + n : text, ret);
         if (r != 0 || n_digits == 0 || text[n_digits] != ':')
                 return r;
         client_say(c, "\"%.64s\" is neither PARTITION:OFFSET nor the id of a job", text);
         return -EINVAL;
-}
-
-int job_check_ambiguity(drmq_client *c,
-                        const char *topic,
-                        const char *text,
-                        char ret_warning[static JOB_WARNING_SIZE]) {
-        struct drmq_job_id position, named;
-        char other[JOB_ID_SIZE];
-        struct job_description d;
-        int r;
-
-        if (job_id_parse(text, &position) < 0)
-                return 0;
-        r = client_find_job(c, topic, text, &named);
-        if (r <= 0)
-                return r;
-        if (client_describe_job(c, topic, /* group= */ NULL, position, &d) >= 0 &&
-            d.first_position.partition == named.partition &&
-            d.first_position.offset == named.offset)
-                return 0;
-        (void) snprintf(
-                ret_warning,
-                JOB_WARNING_SIZE,
-                "%.41s is taken as a position, but it is also the id of job %s. For that job, write id:%.41s",
-                text,
-                job_id_format(named, other),
-                text);
-        return 1;
 }
 
 int job_time_parse(const char *text, int64_t *ret_ms) {

@@ -7,7 +7,6 @@
 
 #define JOB_STATES "ready, delayed, retrying, running or dead"
 #define JOB_ID_SIZE sizeof("4294967295:18446744073709551615")
-#define JOB_WARNING_SIZE 256u
 #define JOB_CURSOR_SIZE 64u
 
 /* The parsers return 0 or -EINVAL. */
@@ -17,15 +16,12 @@ int job_id_parse(const char *text, struct drmq_job_id *ret);
 int job_cursor_parse(const char *text, struct drmq_job_cursor *ret);
 
 /* Parses a position as job_id_parse() does. Any other text, or one after "id:", is an id, which it looks up.
+ * An offset without a partition gets -EINVAL if it is also the id of another job.
  * Return: 1; 0 no job has the id, which drmq_client_error() says; an error of libdrmq. */
 int job_resolve(drmq_client *c, const char *topic, const char *text, struct drmq_job_id *ret);
 
-/* Returns 1 and fills in @ret_warning if @text is a position, and also the id of another job. Otherwise it returns 0, or an
- * error of libdrmq if it cannot tell. The caller then uses the position all the same. */
-int job_check_ambiguity(drmq_client *c,
-                        const char *topic,
-                        const char *text,
-                        char ret_warning[static JOB_WARNING_SIZE]);
+/* Like job_resolve(), for text that a person has typed. It also rejects a PARTITION:OFFSET that is such an id. */
+int job_resolve_typed(drmq_client *c, const char *topic, const char *text, struct drmq_job_id *ret);
 
 /* Parses a time in the past, or a duration that counts back from now. */
 int job_time_parse(const char *text, int64_t *ret_ms);

@@ -395,11 +395,17 @@ class App:
         ]
 
     def _new_queue(self, name: str) -> Queue:
-        """Django's app overrides this method and the next four."""
+        """Django's app overrides this method and the next six."""
         return Queue(name, **self._settings)
 
-    def _default_connection(self, task: str) -> Any:
+    def _default_connection(self) -> Any:
         return None
+
+    def _waits_for_commit(self) -> bool:
+        return False
+
+    def _send_after_commit[R](self, sent: SentTask[R], name: str, jobs: list[NewJob]) -> list[SentTask[R]]:
+        raise NotImplementedError
 
     def _after_commit(self, function: Callable[[], None]) -> None:
         function()

@@ -23,6 +23,8 @@ class Entry:
     result: dict[str, Any] | None = None  # as the gateway reports it, once the job has ended
     error: str | None = None  # of the last attempt that failed
     running: Job | None = None
+    holds_id: bool = True  # False after a cancellation before its first attempt
+    follows_a_run: bool = False  # an earlier job has kept its id
 
     @property
     def position(self) -> str:
@@ -104,10 +106,12 @@ class Backlog:
         old = self._by_name.get(key)
         if old and options.get("replace") and old in self.waiting:
             old.job, entry = entry.job, old
-        elif old and not options.get("replace") and not (old.result and options.get("dedup_until")):
+        elif old and not options.get("replace") and not (old.result and options.get("dedup_until")) and old.holds_id:
             entry = old
-        elif isinstance(entry.job.task, str):
-            self.waiting.append(entry)
+        else:
+            entry.follows_a_run = bool(old and old.holds_id)
+            if isinstance(entry.job.task, str):
+                self.waiting.append(entry)
         self._by_name[key] = self._by_name[position] = entry
 
     def add_batch(self, id: str, queue: str, entries: list[Entry], callbacks: list[Entry]) -> None:
@@ -143,6 +147,7 @@ class Backlog:
     def _cancel(self, queue: str, position: str) -> str:
         if not (entry := self._by_name.get((queue, position))) or entry.result:
             return "unchanged"
+        entry.holds_id = bool(entry.running) or entry.attempt > 1 or entry.follows_a_run
         if entry.running:
             entry.running._is_cancelled = True
         elif entry in self.waiting:

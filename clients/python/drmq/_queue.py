@@ -446,7 +446,9 @@ class Queue:
     def _post_jobs(self, batch: list[str], query: str, replace: bool, has_ids: bool) -> dict[str, Any]:
         path, body = f"{self._path}/produce{query}", f"[{','.join(batch)}]"
         key = uuid.uuid4().hex if query or replace or not has_ids else None
-        return self._produce(functools.partial(self._request, "POST", path, body, key))
+        # A gateway rejects ordinary ids with an idempotency key.
+        headers = {} if key else {"Drmq-Send-Key": uuid.uuid4().hex}
+        return self._produce(lambda more: self._request("POST", path, body, key, headers | more))
 
     def _chain(self, parent: Job, task: str | None, data: Any, options: Mapping[str, Any]) -> None:
         self._check_follows(parent._url_of and parent._url_of(parent.queue))

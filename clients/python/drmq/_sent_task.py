@@ -30,7 +30,7 @@ class SentTask[R](SentJob):
     _was_in_outbox: bool = field(default=False, repr=False, compare=False)
     _has_row: Callable[[], bool | None] | None = field(default=None, repr=False, compare=False)
     _is_id_chosen: bool = field(default=False, repr=False, compare=False)  # so an earlier job may have it
-    _commit: sending.Commit | None = field(default=None, repr=False, compare=False)  # with Django's "outbox": "all"
+    _commit: sending.Commit | None = field(default=None, repr=False, compare=False)  # in a transaction of Django
     _bare_id: str | None = field(default=None, repr=False, compare=False)  # as stored without ids_per_task
 
     def _check_commit(self) -> None:

@@ -101,7 +101,7 @@ class Task[**P, R]:
         """Returns a copy that sends with these options of `Queue.send`.
 
         With a `connection` of SQLAlchemy, psycopg, asyncpg or Django, the job is an outbox row in its transaction.
-        `connection=False` sends it at once, also if Django has the option "outbox": "all".
+        `connection=False` sends it at once, also in a transaction of Django.
         `queue` must be the task's own, or be listed in the App's `queues`.
         """
         given = dict(
@@ -183,14 +183,15 @@ class Task[**P, R]:
         """Sends one job for each item, all or none. When all have ended, one of the two tasks is sent once."""
         task = cast(Task[..., R], self)
         queue = task.app.queue(task.queue)
-        if (connection := task._connection()) is None or Capturing.gateway:
+        if ((connection := task._connection()) is None and not task._waits_for_commit()) or Capturing.gateway:
             summary = _batch.start(queue, task._upload(items, then, on_failure, {}), task._stored_id(id))
             return Batch(queue, summary, task._result.unpack)
         if sending.is_async(connection) and not threads.this_thread.call:
             raise ValueError("Batches take no connection that is asynchronous, except in batch_async")
         sending.check(NewJob(None, priority=task._options.get("priority", 0)))
         items, fields = list(task._listed(items)), {"group": queue.group}
-        options = {"connection": connection, "keep_result": "7d", "priority": task._options.get("priority", 0)}
+        options = {"keep_result": "7d", "priority": task._options.get("priority", 0)}
+        options |= {} if connection is None else {"connection": connection}
         options |= {} if id is None else {"id": f"{STARTER}:{task._stored_id(id)}"}
         args = [uuid.uuid4().hex, task._upload(items, then, on_failure, fields, is_inline=True)]
         [starter] = task.app._starter(task.queue, options)._send([{"task": STARTER, "args": args}])
@@ -319,8 +320,11 @@ class Task[**P, R]:
     def _connection(self) -> Any:
         """Returns the connection in whose outbox the job belongs, or None."""
         if "connection" not in self._options:
-            return self.app._default_connection(self.name)
+            return self.app._default_connection()
         return None if self._options["connection"] is False else self._options["connection"]
+
+    def _waits_for_commit(self) -> bool:
+        return "connection" not in self._options and self.app._waits_for_commit()
 
     def _follow_commit(self, function: Callable[..., None], *args: Any) -> None:
         if "connection" in self._options:
@@ -359,7 +363,10 @@ class Task[**P, R]:
             commit = sending.insert(connection, self.queue, statements)
             return [replace(row, _commit=commit) for row in rows] if self.app._follows_transactions else rows
         options = self._send_options()
-        sent = self.app.queue(self.queue)._send(self.name, [NewJob(data, **options) for data in jobs])
+        new = [NewJob(data, **options) for data in jobs]
+        if self._waits_for_commit():
+            return self.app._send_after_commit(replace(self.job("0:0"), _task=self.name), self.name, new)
+        sent = self.app.queue(self.queue)._send(self.name, new)
         codec = self._result
         tasks: list[SentTask[R]] = [
             SentTask(j.queue, j.id, j.duplicate, codec, self.name if j.duplicate else None, _replaces=j._replaces)

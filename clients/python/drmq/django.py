@@ -16,7 +16,8 @@ import sys
 import traceback
 import uuid
 import weakref
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
@@ -28,7 +29,7 @@ from ._base.values import decode_result, decode_text, encode, limits_of
 from ._batch import STARTER
 from ._jobs import event_loop
 from ._jobs.job import Job, Policy, UnknownTask, current_job
-from ._jobs.messages import Capturing, NewJob
+from ._jobs.messages import Capturing, NewJob, message_of
 from ._jobs.soft_timeout import limited
 from ._outbox import sending
 from ._queue import JobInfo, Queue, SentJob
@@ -99,6 +100,35 @@ def find(path: str) -> Any:
     return task
 
 
+@contextlib.contextmanager
+def reporting_loss(task: str, id: str) -> Iterator[None]:
+    """For a send after the commit."""
+    try:
+        yield
+    except GatewayError as error:
+        log.critical(
+            "A transaction has committed, but its task %s (%s) is probably lost, and its later on_commit "
+            "callbacks and tasks do not run: %s. The option outbox prevents this",
+            task,
+            id,
+            error,
+        )
+        raise
+
+
+def snapshot(job: NewJob) -> NewJob:
+    """Returns a copy with an id, which the caller can no longer change. An invalid job fails here, before the commit."""
+    sending.check(job)
+    value = message_of(job, job.id is not None)["value"]
+    sending.check_size(value, "")
+    id = uuid.uuid4().hex if job.id is None else job.id
+    return replace(job, id=id, data=json.loads(value), headers=dict(job.headers or {}))
+
+
+def no_row() -> bool:
+    return False
+
+
 class TransactionalQueue(Queue):
     """A queue of DjangoApp. Its plain jobs are sent like the tasks."""
 
@@ -111,14 +141,17 @@ class TransactionalQueue(Queue):
         self._app._after_commit(functools.partial(super().schedule, name, data, **options))
 
     def send_many(self, jobs: Iterable[Any]) -> list[SentJob]:
+        connection = self._app._default_connection()
         is_single = isinstance(jobs, str | bytes | dict | frozendict)
-        if is_single or (connection := self._app._default_connection(self.name)) is None:
+        if is_single or (connection is None and not self._app._waits_for_commit()):
             return super().send_many(jobs)
         new = [job if isinstance(job, NewJob) else NewJob(job) for job in jobs]
+        sent: SentTask[Any] = SentTask(self, "", False)
+        if connection is None:
+            return list(self._app._send_after_commit(sent, self.name, new))
         ids, statements = sending.prepare(self, self.name, new)
         commit = sending.insert(connection, self.name, statements)
-        sent: SentTask[Any] = SentTask(self, "", False, _commit=commit)
-        return list(self._app._in_outbox(sent, new, ids))
+        return list(self._app._in_outbox(replace(sent, _commit=commit), new, ids))
 
 
 class Sender(Task[..., Any]):
@@ -131,6 +164,7 @@ class Sender(Task[..., Any]):
 class DjangoApp(_app.App):
     """Its tasks are imported by name when their first job arrives."""
 
+    _follows_transactions = True
     _is_named_after_queue = False  # a name makes workers import the module `tasks` of each installed app
 
     def __init__(self, backend: Backend) -> None:
@@ -139,10 +173,9 @@ class DjangoApp(_app.App):
         super().__init__(given.pop("queue", "tasks"), **given)
         self._settings["timeout"] = options.get("send_timeout", SEND_TIMEOUT)
         self._outbox = backend._connect if options.get("outbox") else None
-        self._backend, self._has_warned = backend, False
+        self._backend = backend
         self._on_dead.load = self._load_on_dead
         self._shared_queues = sorted(backend.queues)
-        self._follows_transactions = options.get("outbox") == "all"
         self._policy = Policy.parse(
             options.get("attempts", _app.ATTEMPTS),
             options.get("backoff", _app.BACKOFF),
@@ -160,33 +193,50 @@ class DjangoApp(_app.App):
         queue._app = self
         return queue
 
-    def _default_connection(self, task: str) -> Any:
-        connection = db.connections[self._backend._database]
-        if self._follows_transactions:
-            return connection
-        # Django's TestCase wraps each test in such a block.
-        if not self._has_warned and any(not getattr(one, "_from_testcase", 0) for one in connection.atomic_blocks):
-            self._has_warned = True
-            log.warning(
-                "A job of %s was sent inside a transaction, and runs even if that is rolled back. Set the option "
-                '"outbox": "all", or confirm this with options(connection=False)',
-                task,
-            )
-        return None
+    def _default_connection(self) -> Any:
+        return db.connections[self._backend._database] if self._outbox else None
+
+    def _waits_for_commit(self) -> bool:
+        """Django's TestCase wraps each test in a block that never commits."""
+        blocks = db.connections[self._backend._database].atomic_blocks
+        return not Capturing.gateway and any(not getattr(block, "_from_testcase", False) for block in blocks)
 
     def _after_commit(self, function: Callable[[], None]) -> None:
-        connection = db.connections[self._backend._database]
-        if self._follows_transactions and connection.in_atomic_block and not Capturing.gateway:
-            connection.on_commit(function)
+        if self._waits_for_commit():
+            db.connections[self._backend._database].on_commit(function)
         else:
             function()
 
+    def _send_after_commit[R](self, sent: SentTask[R], name: str, jobs: list[NewJob]) -> list[SentTask[R]]:
+        """Without the outbox. The jobs get ids, because their positions are not known yet."""
+        jobs = [snapshot(job) for job in jobs]
+
+        def send() -> None:
+            with reporting_loss(name, ", ".join(str(job.id) for job in jobs[:10])):
+                sent.queue._send(name, jobs)
+
+        commit = sending.Commit(db.connections[self._backend._database], sent.queue.name, send)
+        return [
+            replace(sent, id=f"id:{job.id}", _commit=commit, _has_row=no_row, _replaces=job.id if job.replace else None)
+            for job in jobs
+        ]
+
     async def _in_thread[T](self, function: Callable[[], T], connection: object, queue: Queue) -> T:
         """A connection of Django, with its transaction, belongs to the thread in which the ORM's calls run."""
-        if not hasattr(connection, "on_commit") and (connection is not None or not self._follows_transactions):
-            return await super()._in_thread(function, connection, queue)
-        result: T = await sync_to_async(function)()
-        return result
+        if hasattr(connection, "on_commit") or (connection is None and await self._needs_orm(function)):
+            result: T = await sync_to_async(function)()
+            return result
+        return await super()._in_thread(function, connection, queue)
+
+    async def _needs_orm(self, send: Callable[[], object]) -> bool:
+        """Other sends leave the ORM's thread free during an outage."""
+        is_atomic = sync_to_async(lambda: db.connections[self._backend._database].in_atomic_block)
+        try:
+            return bool(self._outbox or await is_atomic())
+        except asyncio.CancelledError:  # a view has returned, for example. Like any send, it makes its first attempt
+            with contextlib.suppress(GatewayError):
+                await sync_to_async(threads.without_retries)(send)
+            raise
 
     def _known_queues(self) -> Container[str]:
         return {*self._backend.queues, *(task.queue for task in self.tasks.values())}
@@ -255,30 +305,31 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             self.app._before_send = first.app._before_send
 
     def check(self, **kwargs: Any) -> Any:
-        """Yields Django's system checks, which warn of settings that can lose a task or run it after a rollback."""
+        """Yields Django's system checks, which reject settings that can lose a task or run it after a rollback."""
         yield from super().check(**kwargs)
-        if self.app._outbox and "drmq" not in conf.settings.INSTALLED_APPS:
-            yield checks.Error('The option outbox needs "drmq" in INSTALLED_APPS, for its migration', id="drmq.E001")
-        elif db.connections[self._database].vendor != "unknown":  # the project has a database
-            yield from self._check_transactions()
-        if isinstance(self.options.get("outbox"), str) and self.options["outbox"] not in ("", "all"):
-            yield checks.Warning('The option outbox must be "all", True or False. It counts as True', id="drmq.W001")
-        if self.app._outbox and db.connections[self._database].vendor not in ("postgresql", "sqlite"):
-            yield checks.Error("The option outbox needs PostgreSQL or SQLite", id="drmq.E002")
-
-    def _check_transactions(self) -> Any:
-        def warning(id: str, text: str, hint: str) -> Any:
-            return checks.Warning(text, hint=hint, obj=f"TASKS[{self.alias!r}]", id=f"drmq.{id}")
-
-        fix = 'Set the option "outbox": "all", add "drmq" to INSTALLED_APPS, and migrate. It needs PostgreSQL or SQLite'
-        if not self.app._outbox:
-            yield warning("W002", "A task is lost if DRMQ is unreachable when its transaction commits", fix)
-        if self.app.tasks and not self.app._follows_transactions:
-            yield warning("W003", "The tasks of drmq.django.app() run even if their transaction is rolled back", fix)
+        outbox, vendor = self.options.get("outbox"), db.connections[self._database].vendor
+        is_supported = vendor in ("postgresql", "sqlite")
         atomic = [alias for alias, one in conf.settings.DATABASES.items() if one.get("ATOMIC_REQUESTS")]
-        if atomic and self._database not in atomic:
-            text = f"Tasks follow the database {self._database!r}, and run even if a request on {atomic[0]!r} fails"
-            yield warning("W005", text, f'Set the option "database": "{atomic[0]}"')
+
+        def message(id: str, text: str, hint: str | None = None) -> Any:
+            kind = checks.Warning if id.startswith("W") else checks.Error
+            return kind(text, hint=hint, obj=f"TASKS[{self.alias!r}]", id=f"drmq.{id}")
+
+        loss = "A task is lost if DRMQ is unreachable when its transaction commits"
+        if outbox and "drmq" not in conf.settings.INSTALLED_APPS:
+            yield message("E001", 'The option outbox needs "drmq" in INSTALLED_APPS, for its migration')
+        if outbox and not is_supported:
+            yield message("E002", "The option outbox needs PostgreSQL or SQLite")
+        if outbox is None and is_supported:
+            fix = 'Set "outbox": True, add "drmq" to INSTALLED_APPS, and migrate. To accept the risk, set "outbox": False'
+            yield message("E003", f"The option outbox is not set. {loss}", fix)
+        elif outbox is None and vendor != "unknown":  # the project has a database
+            yield message("W002", loss, 'The outbox needs PostgreSQL or SQLite. To accept the risk, set "outbox": False')
+        if outbox not in (None, True, False, "", "all"):
+            yield message("E004", f"The option outbox must be True or False, not {outbox!r}")
+        if atomic and self._database not in atomic and not self.options.get("database"):
+            text = f"Tasks follow the database 'default', and run even if a request on {atomic[0]!r} fails"
+            yield message("E005", text, f'Set the option "database" to "{atomic[0]}", or to "default" to confirm this')
 
     def _connect(self) -> Any:
         connection = db.connections.create_connection(self._database)
@@ -302,16 +353,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
 
     async def aenqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         """Like `enqueue`. Outside a transaction and the outbox, it leaves the ORM's thread free during an outage."""
-        is_atomic = sync_to_async(lambda: db.connections[self._database].in_atomic_block)
-        try:
-            needs_orm = self.app._outbox or await is_atomic()
-        except asyncio.CancelledError:  # a view has returned, for example. Like any send, it makes its first attempt
-            with contextlib.suppress(GatewayError):
-                await sync_to_async(threads.without_retries)(self.enqueue, task, args, kwargs)
-            raise
-        if needs_orm:
-            return await super().aenqueue(task, args, kwargs)
-        return await self.app.queue(task.queue_name)._in_thread(lambda: self.enqueue(task, args, kwargs))
+        send = functools.partial(self.enqueue, task, args, kwargs)
+        return await self.app._in_thread(send, None, self.app.queue(task.queue_name))
 
     async def aget_result(self, result_id: str) -> Any:
         """Like `get_result`. It leaves the thread of the ORM free while it waits for the gateway."""
@@ -331,19 +374,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             sending.insert(connection, task.queue_name, statements)
 
         def finish() -> None:
-            try:
-                if not uses_outbox:
+            if not uses_outbox:
+                with reporting_loss(task.module_path, result.id) if is_deferred else contextlib.nullcontext():
                     self._send(result, data)
-            except GatewayError as error:
-                if is_deferred:
-                    log.critical(
-                        "A transaction has committed, but its task %s (%s) is probably lost, and its later on_commit "
-                        "callbacks and tasks do not run: %s. The option outbox prevents this",
-                        task.module_path,
-                        result.id,
-                        error,
-                    )
-                raise
             with_orm(signals.task_enqueued.send, type(self), task_result=result)
 
         if is_deferred:

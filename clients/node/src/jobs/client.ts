@@ -275,7 +275,7 @@ export class Client {
   }
 
   async send(topic: string, jobs: readonly NewJob<unknown>[]): Promise<Sent[]> {
-    // Ordinary ids make a request safe to repeat. Any other request needs an idempotency key.
+    // Ordinary ids make a request safe to repeat, with a key of the send. Any other request needs an idempotency key.
     const hasIds = jobs.some((job) => job.id !== undefined);
     const trace = traceHeaders();
     const messages = jobs.map((job) => {
@@ -308,7 +308,7 @@ export class Client {
         this.request<{
           results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[];
         }>({ method: "POST", path, body, headers });
-      const key = hasIds && !untilFinished && !replace ? undefined : { "Idempotency-Key": randomUUID() };
+      const key = { [hasIds && !untilFinished && !replace ? "Drmq-Send-Key" : "Idempotency-Key"]: randomUUID() };
       const { results } = await this.produce(topic, (more) => post({ ...key, ...more }), this.timeout).catch(
         fail(batch.length),
       );

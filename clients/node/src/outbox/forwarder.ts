@@ -18,7 +18,7 @@ export const LATE_MS = 60_000; // older rows are a backlog
 const CLAIM_ROWS = 1000;
 const CLAIM_QUEUES = 50;
 const DEFER_MS = 250; // for rule 5
-const REPLACING_ROWS = 200; // in one request, so that proxies accept the header with their keys
+const KEYED_ROWS = 200; // in one request, so that proxies accept the header with their keys
 const DENIED_MS = 10_000;
 const POLL_MS = 80;
 const OLD_POLL_MS = 500; // the earlier schema has a trigger, and no index
@@ -59,6 +59,9 @@ const keyOf = (row: Row) =>
     .digest("hex")
     .slice(0, 16);
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/** A row's key lets it replace a job, or take the id of a cancelled one, but only once. */
+const needsKey = (row: Row) => row.replaces || (row.hasChosenId && !row.untilFinished);
 
 /** JSON.parse would round a large id, so such numbers become strings. No other option can be so large. */
 function parseOptions(text: string): Record<string, never> {
@@ -485,7 +488,8 @@ export class Forwarder {
         if (row.sentMs && !row.replaces && !(await this.#wasNotStored(row, row.sentMs, senders))) continue;
         // A request cannot be repeated in parts if its ids end with their jobs.
         const first = batches.at(-1)?.[0];
-        const isFull = row.replaces && batches.at(-1)?.length === REPLACING_ROWS;
+        const last = batches.at(-1) ?? [];
+        const isFull = last.length >= KEYED_ROWS && (needsKey(row) || (last.length === KEYED_ROWS && last.some(needsKey)));
         if (row.untilFinished || !first || isFull || first.untilFinished || first.replaces !== row.replaces) {
           batches.push([]);
         }
@@ -552,7 +556,8 @@ export class Forwarder {
     const again = new Map<string, Row>();
     const restored = this.#restored.get(queue) ?? new Set<string>();
     // The job of another sender must not make these duplicates.
-    if (replaces) headers = { "Idempotency-Key": randomUUID(), "Drmq-Row-Keys": rows.map(keyOf).join("") };
+    if (replaces) headers = { "Idempotency-Key": randomUUID() };
+    if (rows.some(needsKey)) headers = { ...headers, "Drmq-Row-Keys": rows.map(keyOf).join("") };
     try {
       type Reply = { results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[] };
       const post = (more?: object) =>

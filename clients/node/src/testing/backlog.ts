@@ -16,6 +16,10 @@ export class Entry {
   /** Those that the cluster would add. */
   headers = {};
   batch?: OpenBatch;
+  /** False after a cancellation before its first attempt. */
+  holdsId = true;
+  /** An earlier job has kept its id. */
+  followsARun = false;
   /** The attempt that is running, and its latest report. */
   running?: { job: RunningJob; progress?: string };
   /** Of the last attempt that failed. */
@@ -77,8 +81,8 @@ export class Backlog {
     const names = [entry.id, ...(id ? [`id:${id}`] : [])].map((name) => `${queue} ${name}`);
     const old = this.#byName.get(names[1]);
     if (old && replace && this.waiting.has(old)) entry = Object.assign(old, { job: entry.job });
-    else if (old && !replace && !(old.result && dedup_until)) entry = old;
-    else this.waiting.add(entry);
+    else if (old?.holdsId && !replace && !(old.result && dedup_until)) entry = old;
+    else this.waiting.add(Object.assign(entry, { followsARun: !!old?.holdsId }));
     for (const name of names) this.#byName.set(name, entry);
   }
 
@@ -128,6 +132,7 @@ export class Backlog {
 
   #cancel(entry?: Entry): string {
     if (!entry || entry.result) return "finished";
+    entry.holdsId = !!entry.running || entry.attempt > 1 || entry.followsARun;
     this.waiting.delete(entry);
     this.end(entry, { state: "cancelled", error: "it was cancelled" });
     entry.running?.job.stop("was cancelled");

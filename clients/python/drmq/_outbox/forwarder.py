@@ -42,7 +42,7 @@ from .tracker import Tracker
 CLAIM_MS = 5000
 CLAIM_QUEUES = 50
 DEFER_MS = 250  # for rule 5
-REPLACING_ROWS = 200  # in one request, so that proxies accept the header with their keys
+KEYED_ROWS = 200  # in one request, so that proxies accept the header with their keys
 DENIED_SECONDS = 10.0
 POLL_SECONDS, OLD_POLL_SECONDS = 0.08, 0.5  # the earlier schema has a trigger, and no index
 REPORT_SECONDS, REPORT_SECONDS_MAX = 5.0, 60.0
@@ -470,16 +470,19 @@ class Forwarder:
         return False
 
     def _send(self, queue: Destination, rows: list[Row], headers: dict[str, str]) -> None:
-        if rows[0].replaces and len(rows) > REPLACING_ROWS:
-            self._send(queue, rows[:REPLACING_ROWS], headers)
-            return self._send(queue, rows[REPLACING_ROWS:], headers)
+        # A row's key lets it replace a job, or take the id of a cancelled one, but only once.
+        needs_keys = not rows[0].until_finished and any(row.has_chosen_id for row in rows)
+        if (needs_keys or rows[0].replaces) and len(rows) > KEYED_ROWS:
+            self._send(queue, rows[:KEYED_ROWS], headers)
+            return self._send(queue, rows[KEYED_ROWS:], headers)
         path = f"{queue._path}/produce{'?dedup_until=finished' if rows[0].until_finished else ''}"
         body, sent_ms = f"[{','.join(row.message for row in rows)}]", rows[0].claimed_ms
         if self._elapsed_ms() > CLAIM_MS:
             return
         if replaces := rows[0].replaces:  # the job of another sender must not make these duplicates
-            keys = "".join(hashlib.sha256(row.key).hexdigest()[:16] for row in rows)
-            headers = {"Idempotency-Key": uuid.uuid4().hex, "Drmq-Row-Keys": keys}
+            headers = {"Idempotency-Key": uuid.uuid4().hex}
+        if needs_keys or replaces:
+            headers = headers | {"Drmq-Row-Keys": "".join(hashlib.sha256(row.key).hexdigest()[:16] for row in rows)}
         try:
             reply = queue._produce(
                 lambda more: queue._gateway.once("POST", path, body, timeout=CLAIM_MS / 1000, headers=headers | more)

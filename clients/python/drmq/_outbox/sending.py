@@ -12,7 +12,7 @@ import json
 import re
 import time
 import uuid
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from .._base import threads, tracing
@@ -135,15 +135,17 @@ def warn_once_of_autocommit() -> None:
 
 
 class Commit:
-    """Follows the transaction of a connection of Django."""
+    """Follows the transaction of a connection of Django. After the commit, it calls `send` or wakes the forwarder."""
 
-    def __init__(self, connection: Any, queue: str) -> None:
-        self._connection, self._queue, self.is_seen = connection, queue, False
+    def __init__(self, connection: Any, queue: str, send: Callable[[], None] | None = None) -> None:
+        self._connection, self._queue, self._send, self.is_seen = connection, queue, send, False
         connection.on_commit(self._on_commit)
 
     def _on_commit(self) -> None:
         self.is_seen = True
-        if vendor_of(self._connection) == "postgresql":
+        if self._send:
+            self._send()
+        elif vendor_of(self._connection) == "postgresql":
             Waker.wake(self._connection.connection, self._queue)
 
     def is_pending(self) -> bool:
