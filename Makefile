@@ -83,7 +83,7 @@ profile_flags := $(if $(filter make,$(PROFILE)),-fprofile-generate,-fprofile-use
 our_cflags += -w -fPIE -fprofile-partial-training $(profile_flags)
 our_ldflags += -w $(profile_flags)
 # Only the compiler's own plugin can index its objects for link-time optimization.
-ar_flags := --plugin $(shell $(CC) -print-file-name=liblto_plugin.so)
+ar_flags := --plugin $(dir $(shell $(CC) -print-prog-name=lto-wrapper))liblto_plugin.so
 endif
 
 compile = $(CC) $(our_cppflags) $(CPPFLAGS) $(our_cflags) $(hardening) $(CFLAGS) $(test_cflags) -MMD -MP -c -o $@ $<

@@ -14,6 +14,13 @@ setup() {
         make=(make -s -C "$source_dir" B="$PWD/build")
 }
 
+# The build system alone, with folders for a library and a tool.
+empty_tree() {
+        mkdir -p tree/{drmq-probe,lib}
+        cp -r "$source_dir"/{Makefile,make} tree
+        install -D -t tree/drmq-gateway/web "$source_dir/drmq-gateway/web/dashboard.mk"
+}
+
 @test "with Debian 12's GCC, a goal that compiles stops at once and says how to get a compiler" {
         for goal in all product install run check deb portable fuzz "$PWD/build/bin/drmqd"; do
                 run -2 "${make[@]}" -j2 CC='nice /usr/bin/gcc -pipe' DESTDIR="$PWD/build" "$goal"
@@ -56,9 +63,7 @@ END
 }
 
 @test "the default flags harden a program" {
-        mkdir -p tree/{drmq-probe,lib}
-        cp -r "$source_dir"/{Makefile,make} tree
-        install -D -t tree/drmq-gateway/web "$source_dir/drmq-gateway/web/dashboard.mk"
+        empty_tree
         cat >tree/drmq-probe/main.c <<'END'
 #include <stdio.h>
 #include <stdlib.h>
@@ -75,6 +80,16 @@ END
         # Only level 3 knows a size that is computed at run time.
         run -134 tree/build/bin/drmq-probe 8
         [[ $output == *'buffer overflow detected'* ]]
+}
+
+@test "a profile and link-time optimization reach the code in an archive" {
+        empty_tree
+        echo 'int less(int); int less(int n) { return n - 1; }' >tree/lib/less.c
+        echo 'int less(int); int main(int argc, char **) { return less(argc); }' >tree/drmq-probe/main.c
+        for stage in make use; do
+                make -s -C tree PROFILE=$stage build/profile/bin/drmq-probe CRASH_LOG= </dev/null
+                tree/build/profile/bin/drmq-probe
+        done
 }
 
 @test "a change to an embedded file reaches the gateway, even through ccache" {
