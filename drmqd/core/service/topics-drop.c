@@ -75,6 +75,7 @@ static int drop_partitions(struct broker *b, struct shard *s, uint64_t *ids, siz
                 policy_write_enable(&w);
         for (size_t i = 0; i < n_now; i++) {
                 byte_writer_u8(&w, keeps_objects ? ADMIN_PARTITION_DELETE : ADMIN_PARTITION_DROP);
+                /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): @ids is NULL only if @n is 0 */
                 byte_writer_uleb(&w, ids[i]);
         }
         r = proposal_take_body(p, &w);
