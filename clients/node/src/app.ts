@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // An application's named tasks, and the running of their jobs.
-import { AsyncLocalStorage } from "node:async_hooks";
 import { inspect } from "node:util";
 import { type Class, Codec } from "./base/codec.js";
 import { DrmqError, PermanentFailure } from "./base/errors.js";
 import { type Duration, type Limits, type QueueLimits, encode, limitsOf, printable } from "./base/values.js";
 import { STARTER, SUMMARY_HEADER, runStarter } from "./jobs/batch.js";
 import { Client, type QueueOptions, type ScheduleOptions, type SendOptions, capturing } from "./jobs/client.js";
-import { guarded } from "./jobs/handlers.js";
+import { checkHandler, guarded } from "./jobs/handlers.js";
 import { type AroundJob, ProcessHooks, inOwnScope, runAround } from "./jobs/hooks.js";
-import { type Outcome, type Performer, type RunningJob, type TaskJob, UnknownTask } from "./jobs/job.js";
+import { type Outcome, type Performer, type RunningJob, type TaskJob, UnknownTask, runningJobs } from "./jobs/job.js";
 import { type FailedJob, type QueueCounts, counts, failed, ping } from "./jobs/monitor.js";
 import { ATTEMPTS, BACKOFF, DEFAULT_POLICY, type Policy, type RetryOptions, policyOf } from "./jobs/policy.js";
 import { type Schedules, addSchedule, declareSchedules, newSchedules } from "./jobs/schedules.js";
@@ -28,7 +27,6 @@ const NO_QUEUE =
 
 /** @internal */
 export const SERVICE = Symbol.for("drmq.service");
-export const runningJobs = new AsyncLocalStorage<RunningJob>();
 
 export type Service = Performer & { manifest: Manifest; hooks: ProcessHooks; outbox?: OutboxPool };
 
@@ -75,7 +73,7 @@ type TaskHandler = (...args: never[]) => unknown;
 /** Returns the job that the calling task is running. */
 export function currentJob(): TaskJob {
   const job = runningJobs.getStore();
-  if (!job) throw new DrmqError("This call works only in a task that a worker is running");
+  if (!job?.task) throw new DrmqError("This call works only in a task that a worker is running");
   return job;
 }
 
@@ -134,8 +132,8 @@ export class App {
     this.#schedules = newSchedules(name, queue, options.group);
     this.#outbox = outbox;
     this.#idsPerTask = idsPerTask;
-    this.#onDead = new OnDead(this.#codec, this.#prefixOf);
     this.#client = new Client(options, true);
+    this.#onDead = new OnDead(this.#client, this.#codec, this.#prefixOf);
   }
 
   /**
@@ -168,10 +166,11 @@ export class App {
     }: TaskOptions = options;
     const task = this.declare(name, sending);
     if (typeof handler !== "function") throw new TypeError("The handler must be a function");
+    checkHandler(handler, Infinity);
     if (!Number.isInteger(attempts) || attempts < 1 || attempts >= 2 ** 32) {
       throw new RangeError("attempts must be a whole number from 1");
     }
-    if (this.#tasks.has(name)) throw new DrmqError(`The App already has a task "${name}"`);
+    if (this.#tasks.has(name) || name === STARTER) throw new DrmqError(`The App already has a task "${name}"`);
     if (onDead !== undefined) this.#onDead.set(name, onDead);
     const { priority, keepResult, expires } = sending;
     addSchedule(this.#schedules, name, task.queue, { cron, zone, every, noOverlap, priority, keepResult, expires });
@@ -314,7 +313,9 @@ export class App {
       );
     for (const name of this.#limits.keys()) {
       if (!attempts.has(name)) {
-        process.emitWarning(`This worker ignores the limits of queue ${name}, because no task uses that queue`);
+        throw new DrmqError(
+          `No worker of this App would apply the limits of queue ${name}, because it runs no task of that queue. Correct the name, or set the limits in the App that runs those tasks`,
+        );
       }
     }
     for (const name of attempts.keys()) this.#client.served.add(name);
@@ -351,11 +352,17 @@ export class App {
 
   readonly #prefixOf = (task: string): string => (this.#idsPerTask ? `${task}:` : "");
 
-  readonly #call = async (name: string, args: unknown[], data: () => object, isKept: boolean): Promise<unknown> => {
+  readonly #call = async (
+    name: string,
+    queue: string,
+    args: unknown[],
+    data: () => object,
+    isKept: boolean,
+  ): Promise<unknown> => {
     const task = this.#tasks.get(name);
     if (!task) throw new DrmqError(`Task ${name} is only declared, so this program cannot call it`);
     if (!capturing.run || runningJobs.getStore()) return task.handler(...(args as never[]));
-    return capturing.run(this.#client, task.queue, data(), async (job) => {
+    return capturing.run(this.#client, queue, data(), async (job) => {
       const result = await runningJobs.run(job, this.#prepare(job));
       return isKept ? this.#codec.decode(JSON.parse(encode(this.#codec.encode(result)))) : result;
     });

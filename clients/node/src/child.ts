@@ -7,13 +7,13 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
 import { Worker as Thread } from "node:worker_threads";
-import { type Message, RELEASE, RunningJob } from "./jobs/job.js";
+import { type Message, RELEASE, RunningJob, runningJobs } from "./jobs/job.js";
 import { STOP_SIGNALS, onSignalToAll, watchPrograms } from "./jobs/programs.js";
 import { flushSpans } from "./jobs/trace.js";
 import { killFamily } from "./worker/family.js";
 import { type ChildOptions, type Order, type Report, clock, readLines } from "./worker/pipe.js";
 import { AHEAD_MS } from "./worker/worker.js";
-import { SERVICE, type Service, findApp, runningJobs } from "./app.js";
+import { SERVICE, type Service, findApp } from "./app.js";
 
 const FAMILY = JSON.stringify(join(__dirname, "worker/family.js"));
 // In a thread, because a handler may never return to the event loop.
@@ -21,7 +21,7 @@ const WATCH_PARENT = `const { workerData: parent } = require("node:worker_thread
   setInterval(() => process.ppid === parent || require(${FAMILY}).killFamily(process.pid), 200);`;
 
 const [settings, parent] = process.argv.splice(2);
-const { file, concurrency, maxMemory }: ChildOptions = JSON.parse(settings);
+const { file, concurrency, maxMemory, queues }: ChildOptions = JSON.parse(settings);
 const queued: { ticket: number; queue: string; message: Message; startBy: number }[] = [];
 const running = new Map<number, RunningJob>();
 const tickets = new WeakMap<object, number>();
@@ -46,6 +46,7 @@ function flush(): void {
 }
 
 async function runJobs(service: Service): Promise<void> {
+  const workerQueues = queues ?? service.manifest.sources.map(({ name }) => name);
   lanes++;
   for (let next, turn = clock(); (next = queued.shift());) {
     const { ticket, queue, message, startBy } = next;
@@ -60,6 +61,7 @@ async function runJobs(service: Service): Promise<void> {
       report(["progress", ticket, text]);
       flush();
     });
+    job.workerQueues = workerQueues;
     running.set(ticket, job);
     tickets.set(job, ticket);
     const outcome = await service.perform(job);

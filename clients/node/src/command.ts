@@ -1,14 +1,13 @@
 #!/usr/bin/env node
 // SPDX-License-Identifier: Apache-2.0
 // drmq-tasks-node, the supervised worker. This process holds the leases, and its children run the tasks.
-import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { DrmqError, Interrupted } from "./base/errors.js";
 import { milliseconds, printable, withoutSecrets } from "./base/values.js";
 import { declareSchedules, reconcile } from "./jobs/schedules.js";
-import { containerWarnings } from "./worker/container.js";
+import { usableCpus } from "./worker/container.js";
 import { LOADING, STOPPING, type State, answerProbes, notifySystemd } from "./worker/health.js";
 import { Pool } from "./worker/pool.js";
 import { LEASE_RANGE, Worker } from "./worker/worker.js";
@@ -19,7 +18,7 @@ const HELP = `Usage: drmq-tasks-node [OPTION...] FILE
 
 Runs the tasks of the App that FILE exports, in child processes.
 
-  --processes N        the number of children (default: the number of CPUs)
+  --processes N        the number of children (default: the number of CPUs, or the CPU quota if that is lower)
   --concurrency N      the jobs that each child runs at once (default 1)
   --queues A,B         serve only these queues (default: those of all tasks)
   --max-jobs N         replace a child after this many jobs
@@ -93,8 +92,7 @@ function parse() {
   return {
     file: resolve(positionals[0]),
     queues: values.queues?.split(","),
-    processes: count("processes", values.processes ?? String(availableParallelism())),
-    hasDefaultProcesses: values.processes === undefined,
+    processes: count("processes", values.processes ?? String(usableCpus())),
     concurrency: count("concurrency", values.concurrency ?? "1"),
     maxJobs: values["max-jobs"] === undefined ? Infinity : count("max-jobs", values["max-jobs"]),
     maxMemory: values["max-memory"] === undefined ? 0 : bytes(values["max-memory"]),
@@ -113,7 +111,6 @@ async function supervise({
   prefetch,
   health,
   logsJobs,
-  hasDefaultProcesses,
   ...options
 }: Extract<ReturnType<typeof parse>, { lease: number }>): Promise<void> {
   const stop = new AbortController();
@@ -136,7 +133,12 @@ async function supervise({
   const isWatched = !!(health || process.env.NOTIFY_SOCKET);
   if (health) await answerProbes(health, state, log);
   void notifySystemd(state, log);
-  for (const text of containerWarnings(hasDefaultProcesses ? options.processes : undefined)) log(text);
+  if (process.pid === 1) {
+    log(
+      "The worker is process 1, but Node cannot reap the programs that jobs leave behind, " +
+        "so they stay as zombies. Start the container with --init, or with init: true in Compose",
+    );
+  }
   const pool = new Pool({ ...options, log });
   const timer = setInterval(() => pool.sweep(performance.now()), 1000);
   try {

@@ -3,7 +3,7 @@
 import { type Limits, type QueueLimits, limitsOf } from "./base/values.js";
 import { Client, type NewJob, type QueueOptions, type ScheduleOptions, type SendOptions } from "./jobs/client.js";
 import { checkHandler, guarded } from "./jobs/handlers.js";
-import { CLIENT, type Job, type RunningJob } from "./jobs/job.js";
+import { CLIENT, type Job, type RunningJob, runningJobs } from "./jobs/job.js";
 import { type FailedJob, type QueueCounts, counts, failed, ping } from "./jobs/monitor.js";
 import { type RetryOptions, policyOf } from "./jobs/policy.js";
 import { type SentJob, jobName, sentJob } from "./jobs/results.js";
@@ -69,9 +69,6 @@ export class Queue<Data = unknown, Result = unknown> {
 
   /** Adds a schedule to this queue, or changes the one with this name. It is safe to repeat the call. */
   async schedule(name: string, data: Data, options: ScheduleOptions): Promise<void> {
-    for (const option of ["id", "untilFinished", "replace", "maxWait", "delay", "startAt"]) {
-      if (Object(options)[option]) throw new TypeError(`A schedule takes no option "${option}"`);
-    }
     return this.#client.schedule(this.name, name, data, options);
   }
 
@@ -109,7 +106,8 @@ export class Queue<Data = unknown, Result = unknown> {
     const policy = { ...policyOf({ backoff, delays, timeout }), groupAttempts: attempts };
     const perform = (job: RunningJob) => {
       job.policy = policy;
-      return job.run(() => traced(this.name, this.name, job, async () => call(job.parse() as Job<Data>)));
+      const run = () => traced(this.name, this.name, job, async () => call(job.parse() as Job<Data>));
+      return runningJobs.run(job, () => job.run(run));
     };
     this.#client.served.add(this.name);
     const source = { name: this.name, path: this.#client.queuePath(this.name), attempts, limits: this.#limits };

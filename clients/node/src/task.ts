@@ -2,7 +2,6 @@
 // Sends the jobs of one task: singly, after the current job, or as a batch.
 import { randomUUID } from "node:crypto";
 import type { Codec } from "./base/codec.js";
-import { GatewayError } from "./base/errors.js";
 import { type Duration, KEEP_MS_MAX, asId, encode, milliseconds, rejectOptions } from "./base/values.js";
 import { type BatchSummary, STARTER, type SentBatch, outboxBatch, prepareBatch, sentBatch } from "./jobs/batch.js";
 import {
@@ -12,11 +11,12 @@ import {
   type ScheduleOptions,
   type SendOptions,
   type Template,
-  capturedApps,
+  capturedTasks,
   capturing,
+  taskKey,
 } from "./jobs/client.js";
 import type { Performer, RunningJob } from "./jobs/job.js";
-import { type SentJob, checkId, isPosition, jobName, otherTask, sentJob } from "./jobs/results.js";
+import { type SentJob, checkId, jobName, otherTask, sentJob } from "./jobs/results.js";
 import { type Headers, traceHeaders, traced } from "./jobs/trace.js";
 import { TEMPLATE } from "./worker/dead.js";
 import { type Connection, type OutboxPool, hasRow, insertRows } from "./outbox/outbox.js";
@@ -35,7 +35,7 @@ type Owner = {
   idPrefix: string;
   queues: string[];
   performer: () => Performer | undefined;
-  call: (name: string, args: unknown[], data: () => object, isKept: boolean) => Promise<unknown>;
+  call: (name: string, queue: string, args: unknown[], data: () => object, isKept: boolean) => Promise<unknown>;
 };
 /** The argument of a task that can be called with exactly one. */
 type Item<Args extends unknown[]> = [Args[0]] extends Args ? Args[0] : never;
@@ -103,9 +103,9 @@ export class Task<Args extends unknown[], Result> {
     return new Task(this.#owner, this.name, queue, { ...this.#options, ...options, headers }, this.#bound);
   }
 
-  /** Fixes the arguments after the first, which is then an item of a batch, or its summary. */
+  /** Fixes the arguments after the first, which is then an item of a batch, or its summary. A second call adds more. */
   bind(...rest: Rest<Args>): Task<[Args[0]], Result> {
-    return new Task(this.#owner, this.name, this.queue, this.#options, [...rest, ...this.#bound]);
+    return new Task(this.#owner, this.name, this.queue, this.#options, [...this.#bound, ...rest]);
   }
 
   /**
@@ -115,6 +115,7 @@ export class Task<Args extends unknown[], Result> {
   async call(...args: Args): Promise<Result> {
     return (await this.#owner.call(
       this.name,
+      this.queue,
       [...args, ...this.#bound],
       () => this.#data(args),
       this.#options.keepResult !== undefined,
@@ -141,7 +142,10 @@ export class Task<Args extends unknown[], Result> {
       const ids = await traced(this.name, this.queue, undefined, async () =>
         insertRows(connection, outbox, this.queue, messages(), untilFinished),
       );
-      const rowOf = (id: string) => ({ isWaiting: this.#id === undefined ? undefined : () => hasRow(outbox, id) });
+      // With an ordinary id, the row is a duplicate of any job that is found, so it need not be readable.
+      const isWaiting = (id: string) =>
+        hasRow(outbox, id).catch((error: unknown) => (untilFinished || replace ? Promise.reject(error) : false));
+      const rowOf = (id: string) => ({ isWaiting: this.#id === undefined ? undefined : () => isWaiting(id) });
       return ids.map((id) =>
         sentJob(
           client,
@@ -225,7 +229,7 @@ export class Task<Args extends unknown[], Result> {
   chainBatch(items: Iterable<Item<Args>>, options: BatchOptions = {}): void {
     const { client, running } = this.#owner;
     if (this.#options.id !== undefined) throw new TypeError("A chained batch takes no id");
-    const { batches } = running().followUps(client);
+    const { batches } = running().followUps(client, this.queue);
     batches.push(
       prepareBatch(client, this.queue, this.#items(items), {
         ...this.#batch(options),
@@ -236,16 +240,14 @@ export class Task<Args extends unknown[], Result> {
     batches.at(-1)?.catch(() => {}); // it is awaited when the task returns
   }
 
-  /** Returns the job with this `SentJob.id`, or with the id that it is sent with. It makes no request. */
+  /**
+   * Returns the job with this `SentJob.id`, or with the id that it is sent with. It makes no request. If the job
+   * belongs to another task, its methods throw NoResult.
+   */
   job(id: string | number): SentJob<Result> {
     const [name, bare] = [jobName(id, this.#owner.idPrefix), jobName(id)];
-    return sentJob(
-      this.#owner.client,
-      this.queue,
-      { id: name, formerId: bare === name ? undefined : bare },
-      this.#decode,
-      isPosition(name) ? undefined : this.name,
-    );
+    const sent = { id: name, formerId: bare === name ? undefined : bare };
+    return sentJob(this.#owner.client, this.queue, sent, this.#decode, this.name);
   }
 
   /** Returns the batch with this id, for example `summary.batch` in a callback. */
@@ -256,21 +258,10 @@ export class Task<Args extends unknown[], Result> {
   /** Adds a recurring job, or changes the one of that name. The same definition changes nothing. */
   async schedule(name: string, options: ScheduleOptions, ...args: Args): Promise<void> {
     if (this.#options.connection !== undefined) throw new TypeError(NO_CONNECTION);
-    const { key, priority, expires, keepResult, headers, ...others } = this.#options as ScheduleOptions;
-    const ignored = Object.entries(others).flatMap(([option, value]) => (value ? [option] : []));
-    if (ignored.length > 0) {
-      process.emitWarning(`Schedule ${name} ignores these options of task ${this.name}: ${ignored.join(", ")}`);
-    }
-    const declare = (more: ScheduleOptions) =>
-      this.#owner.client.schedule(this.queue, name, this.#data(args), { key, priority, expires, ...more, ...options });
-    await declare({ keepResult, headers }).catch(async (error: unknown) => {
-      if (!(error instanceof GatewayError) || error.status !== 403 || !(keepResult || headers)) throw error;
-      await declare({}); // another user may have declared the same schedule with version 0.7, which left these out
-      process.emitWarning(
-        `Schedule ${name} gets the keepResult and headers of task ${this.name} only when its owner declares it. ` +
-          `${error.message}`,
-      );
-    });
+    await this.#owner.client.schedule(this.queue, name, this.#data(args), {
+      ...this.#options,
+      ...options,
+    } as ScheduleOptions);
   }
 
   /** Removes a schedule of the task's queue, if it exists. */
@@ -279,7 +270,8 @@ export class Task<Args extends unknown[], Result> {
   }
 
   /** @internal */
-  [TEMPLATE](): Template {
+  [TEMPLATE](parent: Client): Template {
+    this.#owner.client.checkFollows(parent, this.queue);
     const { connection, ...options } = this.#options;
     if (connection !== undefined) throw new TypeError(NO_CONNECTION);
     if (options.id !== undefined) {
@@ -297,10 +289,8 @@ export class Task<Args extends unknown[], Result> {
 
   #data(first: readonly unknown[]): object {
     if (!Array.isArray(first)) throw new TypeError("The arguments of each job must be an array");
-    if (capturing.connection) {
-      capturing.codecs.set(this.name, this.#owner.codec);
-      capturedApps.set(this.name, this.#owner.performer());
-    }
+    const { codec, performer } = this.#owner;
+    if (capturing.connection) capturedTasks.set(taskKey(this.queue, this.name), { codec, performer: performer() });
     const args = [...first, ...this.#bound];
     // JSON turns undefined into null, which would not select a parameter's default.
     while (args.length > 0 && args.at(-1) === undefined) args.pop();
@@ -321,12 +311,9 @@ export class Task<Args extends unknown[], Result> {
       throw new TypeError("The items must be an array or another iterable");
     }
     const trace = traceHeaders();
-    return Array.from(items, (item) => {
-      const job = this.#job([item]);
-      // See RunningJob.#keep.
-      const data = { ...(job.data as object), keep: job.keepResult === undefined ? undefined : true };
-      return this.#owner.client.message({ ...job, data, id: undefined, keepResult: undefined }, trace);
-    });
+    return Array.from(items, (item) =>
+      this.#owner.client.message({ ...this.#job([item]), id: undefined, keepResult: undefined }, trace),
+    );
   }
 
   #batch({ then, onFailure, keep, ...unknown }: BatchOptions): object {
@@ -335,11 +322,7 @@ export class Task<Args extends unknown[], Result> {
       if (task === undefined) return undefined;
       if (!(task instanceof Task)) throw new TypeError("The callback of a batch must be a task");
       if (task.#id !== undefined) throw new TypeError("A callback cannot have an id. Give it to the batch");
-      if (task.#owner.client.connection.address.url !== this.#owner.client.connection.address.url) {
-        process.emitWarning(
-          `The callback ${task.name} ignores the url of its App, and stays in the cluster of its batch`,
-        );
-      }
+      task.#owner.client.checkFollows(this.#owner.client, task.queue);
       return { ...task.#owner.client.message(task.#job([])), topic: task.queue };
     };
     const own = Math.max(BATCH_KEEP_MS, milliseconds("keepResult", this.#options.keepResult ?? 0, 0, KEEP_MS_MAX));

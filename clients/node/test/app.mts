@@ -133,6 +133,16 @@ export const slow = app.task("slow", on("progress"), () => {
   return hold("progress");
 });
 
+export const price = app.task("price", on("waits"), () => 5);
+export const remote = app.task("remote", on("remote"), () => 6);
+export const invoice = app.task("invoice", on("waits"), async (how: string): Promise<unknown> => {
+  if (how === "result") return (await price.send()).result();
+  if (how === "batch") return (await price.batch([undefined as never])).wait({ timeout: "1h" });
+  if (how === "remote") return (await remote.send()).result();
+  if (how !== "now") return price.job(how).result();
+  return (await price.options({ delay: "1h" }).send()).result({ timeout: 0 }).catch((error: Error) => error.name);
+});
+
 export const overdue = ["1s", "2s"].map((timeout) =>
   app.task(`overdue ${timeout}`, on("overdue", { timeout, attempts: 1 }), () => {
     currentJob().signal.addEventListener("abort", () => note("asked"));

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { App, type BatchSummary, DeadJob, JobFailed, Queue, Snooze, currentJob } from "drmq";
+import { App, type BatchSummary, DeadJob, JobFailed, PermanentFailure, Queue, Snooze, currentJob } from "drmq";
 import { startCapture } from "drmq/testing";
 
 const app = new App("tasks", { queues: ["bulk"] });
@@ -168,6 +168,69 @@ test("a task gets the id that it was sent with, also as a dead job", async (t) =
     assert.deepEqual(seen, Array(5).fill("poll:7"));
     assert.equal(capture.jobs[2].options.dedup_id, idsPerTask === false ? "poll:7" : "poll:poll:7");
   }
+});
+
+test("Apps with different queues run their own task of a name", async (t) => {
+  const [capture, seen] = [start(t), [] as string[]];
+  for (const queue of ["shop", "blog"]) await new App(queue).task("delete", () => seen.push(queue)).send();
+  await capture.run();
+  assert.deepEqual(seen, ["shop", "blog"]);
+});
+
+test("the only error of a group counts as itself, and a failed clean-up hides neither error", async (t) => {
+  const [capture, own] = [start(t), new App("errors")];
+  const any = own.task("any", { attempts: 3 }, (count: number) => {
+    const error = currentJob().snoozes ? new PermanentFailure("never") : new Snooze("1h");
+    return Promise.any(Array(count).fill(Promise.reject(error)));
+  });
+  const using = own.task("using", { attempts: 1 }, () => {
+    (0, eval)("{ using file = { [Symbol.dispose]() { throw new Error('no close'); } }; throw new Error('no paper'); }");
+  });
+  const sent = [await any.send(1), await any.send(2), await using.send()];
+  await capture.run({ retry: true });
+  const [one, two, both] = await Promise.all(sent.map((job) => job.info()));
+  assert.deepEqual([one.snoozes, one.attempts, two.snoozes, two.attempts], [1, 1, undefined, 3]);
+  assert.match(String(both.error), /Including: Error: no paper.*While cleaning up: Error: no close/s);
+});
+
+test("an argument of a type that only a newer worker knows is retried", async (t) => {
+  const capture = start(t);
+  class Money {}
+  const [sender, worker] = [new App("types"), new App("types")];
+  sender.registerType(
+    "money",
+    Money,
+    () => 1,
+    () => new Money(),
+  );
+  const sent = await sender.declare("pay").send(new Money());
+  await worker.task("pay", { attempts: 2 }, () => {}).send();
+  await capture.run({ retry: true });
+  assert.equal((await sent.info()).attempts, 2);
+});
+
+test("a second bind() adds arguments", async (t) => {
+  const capture = start(t);
+  await app
+    .declare<[number, string]>("bound")
+    .bind("a")
+    .bind(...(["b"] as never as []))
+    .send(1);
+  assert.deepEqual(capture.jobs[0].args, [1, "a", "b"]);
+});
+
+test("settings that could have no effect are errors", async () => {
+  for (const options of [{ id: "a" }, { id: 0 }, { delay: "1h" }] as never[]) {
+    await assert.rejects(note.options(options).schedule("s", { every: "1h" }, 1), /takes no option/);
+    await assert.rejects(note.schedule("s", Object.assign({ every: "1h" }, options), 1), /takes no option/);
+  }
+  const [limited, parent] = [new App("limited"), new App("parent", { url: "http://127.0.0.1:1" })];
+  limited.task("t", () => {});
+  limited.queue("misspelled", { concurrency: 1 });
+  await assert.rejects(limited.work({ signal: AbortSignal.abort() }), /limits of queue misspelled/);
+  const task = parent.task("t", { onDead: note }, () => {});
+  await assert.rejects(parent.work({ signal: AbortSignal.abort() }), /Queue tasks has another URL/);
+  await assert.rejects(task.batch([], { then: note }), /Queue tasks has another URL/);
 });
 
 test("wrong definitions fail at once", () => {

@@ -3,13 +3,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { App, GatewayError, Queue } from "drmq";
-import { node, range, start, until } from "./support.mjs";
+import { keep, range, tool, until, wait } from "./support.mjs";
 
 // They are text, because the library examines the source of a handler.
 const IDLE = [
-  "function* (job) {}",
-  "async function* (job) {}",
-  "(function* (job) {}).bind(null)",
+  "(job) => (function* () { throw job; })()",
+  "async (job) => (async function* () { throw job; })()",
+  "(job, done) => { setTimeout(String, 0, done); }",
+  "(job, finish) => { setTimeout(() => finish(), 1e9).unref(); }",
+  "async (job, finish) => { setTimeout(() => finish(), 1e9).unref(); }",
+  "(job, finish) => { String(finish, 1); setTimeout(() => finish(), 1e9).unref(); }",
   "(job, done) => { setTimeout(() => done(new Error()), 1e9).unref(); }",
   "function (job, cb) { setTimeout(function () { return cb(); }, 1e9).unref(); }",
   "(job, done) => setTimeout(() => done(), 1e9).unref()",
@@ -28,12 +31,12 @@ const WORKING = [
   "async (job, done) => { await Promise.resolve().catch((error) => done(error)); }",
   "async (job, done) => { try { await 1; } catch (error) { done(error); } }",
   "(job, done) => new Promise((done) => setTimeout(() => done()))",
-  "(job) => (function* () { throw job; })()",
   "(job, onItem) => { [1].forEach((x) => { if (x > 0 && onItem) onItem(x); }); }",
   "(job, cb) => { [1].forEach(() => { if (Boolean(cb)) cb(); }); }",
-  "(job, done) => { String(job, done); }",
+  "(t, e) => { [String].forEach((e, n) => e(n)); }",
+  "async (t, e) => { [1].forEach(() => { function e() {} e(); }); }",
+  "(t, e) => { [1].forEach(() => { for (const [e] of [[String]]) e(); }); }",
   "async (t) => { const p = new Promise((t, e) => { setTimeout(() => t(1)); }); await p; }",
-  "() => { const rows = (function* () { yield 1; })(); [...rows]; return rows; }",
 ];
 const compile = (source: string) => (0, eval)(`(${source})`) as (...args: unknown[]) => unknown;
 
@@ -45,6 +48,10 @@ test("a handler that does not finish its work is no success", async (t) => {
     return (await job.status()).state === "dead" ? "failed" : "succeeded";
   };
   const tasks = [...IDLE, ...WORKING].map((source, i) => app.task(`task${i}`, compile(source)));
+  for (const source of ["function* (job) {}", "async function* (job) {}", "(function* (job) {}).bind(null)"]) {
+    assert.throws(() => app.task("generator", compile(source)), /generator function/);
+    await assert.rejects(new Queue("generator").work(compile(source), options), /generator function/);
+  }
   const flag = app.task("flag", compile("(id, done) => { String(id, done); }"));
   t.after(() => (stop.abort(), Promise.all(workers)));
   workers.push(app.work(options));
@@ -70,31 +77,26 @@ test("a handler that does not finish its work is no success", async (t) => {
   }
 });
 
-test("a value that does not arrive as it is gets one warning", async (t) => {
-  const raw = (queue: string, json: string) =>
-    `await fetch("${node.url}/topics/${queue}/produce", { method: "POST", body: JSON.stringify([{ value: ${JSON.stringify(json)} }]) })`;
-  const work = (result = "0") =>
-    `const stop = new AbortController(); await queue.work(() => (stop.abort(), ${result}), { signal: stop.signal })`;
-  const cases: [string, RegExp | undefined][] = [
-    ["await queue.send(1, { delay: new Date('soon') - Date.now() })", /delay NaN/g],
-    ["await queue.send({ tags: [new Set([1])] })", /A Set or a Map/g],
-    [`await queue.send(1, { keepResult: "1h" }); ${work("new Map([[1, 2]])")}`, /A Set or a Map/g],
-    [`${raw("values3", '{"id":9007199254740993}')}; ${work()}`, /beyond 2\^53/g],
-    [`await queue.send(1); ${work("(function* () {})()")}`, /returned a generator/g],
-    [
-      "await queue.send(1); const stop = new AbortController(); await queue.work((job, finish) => { stop.abort(); setTimeout(() => finish(), 1e9).unref(); }, { signal: stop.signal })",
-      /seems to expect the callback/g,
-    ],
-    [`await queue.send([{}, "{}", " 9007199254740993", 2 ** 53, 1e20, 0.1 + 0.2], { delay: 0 }); ${work()}`, undefined],
-  ];
-  for (const [i, [code, warning]] of cases.entries()) {
-    const program = start(t, process.execPath, [
-      "-e",
-      `const queue = new (require("drmq").Queue)("values${i}"); (async () => { for (const _ of [1, 2]) { ${code}; } })()`,
-    ]);
-    assert.equal(await program.status, 0, program.log);
-    assert.equal(program.log.match(warning ?? /Warning/g)?.length, warning && 1, `${code}: ${program.log}`);
+test("a value arrives as it is, or its send fails", async (t) => {
+  const [queue, stop] = [new Queue("values"), new AbortController()];
+  const error = Object.assign(new Error("lost"), { code: 1 });
+  for (const value of [new Set([1]), new Map(), error, Promise.resolve(), /a/, NaN, -Infinity, new Date(NaN)]) {
+    await assert.rejects(queue.send(value), /cannot be written as JSON/);
+    await assert.rejects(queue.send([{ tags: value }]), /in the field "tags" cannot be written as JSON/);
   }
+  for (const options of [{ delay: NaN }, { priority: NaN }, { key: NaN }, { key: new Set() }]) {
+    await assert.rejects(queue.send(1, options as never), RegExp(Object.keys(options)[0]));
+  }
+  const values = [{}, "{}", " 9007199254740993", 2 ** 53 - 1, 2 ** 53, -1e20, 0.1 + 0.2, 2n ** 53n, -(10n ** 400n)];
+  const sent = await queue.send(values, { ...keep, delay: 0 });
+  assert.equal(sent.id, "0:0");
+  await tool("drmq-send", 'values {"id":9007199254740993}');
+  const seen: unknown[] = [];
+  const worker = queue.work(({ data }) => (seen.push(data), data), { signal: stop.signal });
+  t.after(() => (stop.abort(), worker));
+  assert.deepEqual(await sent.result(wait), values);
+  await until(() => seen.length === 2);
+  assert.deepEqual(seen, [values, { id: 9007199254740993n }]);
 });
 
 test("a failed bulk send counts the jobs of all requests", async () => {
@@ -118,6 +120,6 @@ test("a failed bulk send counts the jobs of all requests", async () => {
       [count, range(1502).map((i) => i < count)],
     );
   }
-  await assert.rejects(queue.sendMany([...jobs, { data: 1n }]), TypeError);
+  await assert.rejects(queue.sendMany([...jobs, { data: new Set() }]), TypeError);
   assert.equal((await queue.send(0)).id, "0:3500");
 });

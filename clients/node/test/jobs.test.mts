@@ -123,7 +123,7 @@ await test("failures", async () => {
     if (data === "always" || (data === "once" && delivery === 1)) {
       throw new TypeError(`in delivery ${delivery}\0\ud800${"ü".repeat(2000)}`);
     }
-    return { bigint: 1n, large: "x".repeat(300_000) }[data] ?? delivery;
+    return { set: new Set(), large: "x".repeat(300_000) }[data] ?? delivery;
   };
   tool("drmq-send", "failures --partition=0 text");
   await working(queue, handler, { attempts: 3 }, async () => {
@@ -131,10 +131,11 @@ await test("failures", async () => {
     for (const [data, message] of Object.entries({
       fatal: /delivery 1/,
       always: /TypeError: in delivery 3/,
-      bigint: /not JSON/,
-      large: /limit/,
     })) {
       await assert.rejects((await queue.send(data, keep)).result(wait), { name: "JobFailed", message });
+    }
+    for (const [data, message] of Object.entries({ set: /has succeeded.*not JSON/, large: /has succeeded.*limit/ })) {
+      await assert.rejects((await queue.send(data, keep)).result(wait), { name: "NoResult", message });
     }
     await assert.rejects(queue.job("0:0").result(wait), /The job is not JSON/);
   });

@@ -160,6 +160,23 @@ describe("tasks", { concurrency: 4 }, () => {
     assert.ok(hours.length === 34 && total > 21 && total < 27, `${hours}`);
   });
 
+  it("fail instead of waiting for a queue of their own worker", async (t) => {
+    supervise(t, "--queues=waits");
+    const [stop, plain] = [new AbortController(), new Queue("plain-waits")];
+    const workers = [
+      tasks.app.work({ queues: ["remote"], signal: stop.signal }),
+      plain.work(async () => (await plain.send(2, { delay: "1h" })).result(), { signal: stop.signal, log() {} }),
+    ];
+    t.after(() => (stop.abort(), Promise.all(workers)));
+    for (const job of [...(await tasks.invoice.sendMany([["result"], ["batch"]])), await plain.send(1)]) {
+      await assert.rejects(job.result(wait), { name: "JobFailed", message: /must not wait.*chain.*batch/ });
+    }
+    const ended = await tasks.price.send();
+    await ended.result(wait);
+    const allowed = await tasks.invoice.sendMany([["remote"], [ended.id], ["now"]]);
+    assert.deepEqual(await results(allowed), [6, 5, "ResultTimeout"]);
+  });
+
   it("chain jobs only with their acknowledgement", async (t) => {
     supervise(t, "--queues=parents,leaves");
     await (await tasks.parent.send()).result(wait);

@@ -5,7 +5,7 @@ import { it } from "node:test";
 import { runInNewContext } from "node:vm";
 import { App, type BatchSummary, JobExpired, NoResult, Queue, Snooze, currentJob } from "drmq";
 import { startCapture } from "drmq/testing";
-import { keep, range, tool, until, wait } from "./support.mjs";
+import { keep, range, until, wait } from "./support.mjs";
 
 const app = new App("tasks");
 const noon = new Date("2100-01-01T12:00Z");
@@ -105,18 +105,6 @@ it("an object that is an id or a key gives its own string, or else its JSON", as
   }
 });
 
-it("another user declares a schedule that was stored without keepResult", async (t) => {
-  const [url, warn] = [process.env.DRMQ_TEST_URL, t.mock.method(process, "emitWarning", () => {})];
-  await new App("tasks").declare<[number]>("daily", { queue: "daily" }).schedule("daily", { every: "100d" }, 1);
-  await tool("drmqctl", "users add other --no-password");
-  await tool("drmqctl", "acl allow other read,write --topic daily");
-  const token = (await tool("drmqctl", "tokens create other")).trim();
-  const task = new App("tasks", { url, token }).declare<[number]>("daily", { ...keep, queue: "daily" });
-  await task.schedule("daily", { every: "100d" }, 1);
-  assert.match(String(warn.mock.calls[0].arguments[0]), /only when its owner declares it/);
-  await assert.rejects(task.schedule("daily", { every: "100d" }, 2), { status: 403 });
-});
-
 it("an expired job says so, and its batch ends", async () => {
   const brief = app.declare<[number]>("brief", { queue: "brief", expires: "1ms" });
   const sent = await brief.send(1);
@@ -155,7 +143,7 @@ it("a stored error has its causes and the application's frames", async (t) => {
   assert.equal(await (await new Queue("broken").send(fromPython, keep)).result(wait), 2);
 });
 
-it("an id can be a number, and a position names the job of any task", async (t) => {
+it("an id can be a number, and a position names only a job of the same task", async (t) => {
   const [own, stop] = [new App("tasks"), new AbortController()];
   const same = own.task("same", { ...keep, queue: "numbers" }, (n: number) => n);
   const chain = own.task("chain", { queue: "numbers" }, () => same.options({ id: 5 as never }).chain(5));
@@ -163,8 +151,16 @@ it("an id can be a number, and a position names the job of any task", async (t) 
   t.after(() => (stop.abort(), done));
   for (const id of [0, 77]) {
     const sent = await same.options({ id: id as never }).send(id);
-    assert.deepEqual([await same.job(id).result(wait), await chain.job(sent.id).result(wait)], [id, id]);
+    assert.deepEqual([await same.job(id).result(wait), await same.job(sent.id).result(wait)], [id, id]);
   }
+  const [waiting, ended] = [await same.options({ delay: "1h" }).send(1), await same.send(2)];
+  await until(async () => (await ended.info()).endedAt);
+  for (const other of [waiting, ended].map(({ id }) => chain.job(id))) {
+    for (const call of [() => other.result(wait), other.cancel, other.status, other.info]) {
+      await assert.rejects(call(), /belongs to task same, not to chain/);
+    }
+  }
+  assert.equal((await waiting.status()).state, "delayed");
   await chain.send();
   await until(() =>
     same
@@ -176,9 +172,12 @@ it("an id can be a number, and a position names the job of any task", async (t) 
   assert.equal((await batch()).id, (await batch()).id);
 });
 
-it("a result that cannot be stored fails only a job that asks for it", async (t) => {
+it("a result that cannot be stored fails no job", async (t) => {
   const [own, stop] = [new App("tasks"), new AbortController()];
   const task = own.task("task", { queue: "unstored" }, (n: number) => [new Map(), "x".repeat(300_000), 2][n]);
+  let isChained = false;
+  const next = own.task("next", { queue: "unstored" }, () => (isChained = true));
+  const large = own.task("large", { ...keep, queue: "unstored" }, () => (next.chain(), "x".repeat(300_000)));
   const done = own.work({ signal: stop.signal, log: () => {} });
   t.after(() => (stop.abort(), done));
   await assert.rejects((await task.send(0)).result(wait), NoResult);
@@ -188,7 +187,9 @@ it("a result that cannot be stored fails only a job that asks for it", async (t)
     outcomes.push(result.ok ? result.value : await task.job(result.job).result(wait).catch(String));
   }
   assert.match(outcomes.join("\n"), /^NoResult: .* has succeeded, .* not JSON.*\nNoResult: .* the limit is 200000\n2$/);
-  assert.equal((await (await task.options(keep).batch(range(3))).wait(wait)).failed, 2);
+  assert.equal((await (await task.options(keep).batch(range(3))).wait(wait)).failed, 0);
+  await assert.rejects((await large.send()).result(wait), { name: "NoResult", message: /has succeeded.*300002 bytes/ });
+  await until(() => isChained);
 });
 
 it("a capture passes a snooze on, and wrong limits and replacements fail at once", async (t) => {

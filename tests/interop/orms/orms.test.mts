@@ -108,7 +108,7 @@ for (const [name, transaction] of Object.entries(libraries))
     });
 
 test("a database client in place of its transaction is an error", async () => {
-  for (const wrong of [prisma, prisma.$extends({}), prisma8, prisma8.runtime(), drizzle(pool), drizzleJs(forDrizzle), kysely, sequelize, sql, pool, null, {}, "text"])
+  for (const wrong of [prisma, prisma.$extends({}), prisma8, prisma8.runtime(), drizzle(pool), drizzleJs(forDrizzle), kysely, sequelize, typeorm, typeorm.manager, pgp, sql, pool, null, {}, "text"])
     await assert.rejects(echo.options({ connection: wrong as never }).send(1), { name: "TypeError", message: /^connection must be/ });
   assert.deepEqual(await counts(), [0, 0]);
 });
@@ -149,9 +149,6 @@ type Send = (connection: Connection | Transaction) => Promise<void>;
 // tests/clients/outbox/echo.mts has this case for pg.
 const outside: Record<string, (send: Send) => Promise<void>> = {
   "a reserved connection": (send) => sql.reserve().then((one) => send(one).finally(() => one.release())),
-  "the DataSource of TypeORM": (send) => typeorm.transaction(() => send(typeorm)),
-  "the manager of TypeORM": (send) => send(typeorm.manager),
-  "the db of pg-promise": (send) => pgp.tx(() => send(pgp)),
   "a task of pg-promise": (send) => pgp.task(send),
   "an adapter of a pool": (send) => send(adapterOf(pool)),
   "a client of Prisma 8 without close()": (send) => send({ ...prisma8, close: undefined } as Transaction),

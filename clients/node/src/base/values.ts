@@ -106,57 +106,46 @@ export function rejectOptions(unknown: object): void {
   for (const name in unknown) throw new TypeError(`Unknown option "${name}"`);
 }
 
-export function encode(value: unknown): string {
-  const text: string | undefined = JSON.stringify(value ?? null);
+export function encode(value: unknown, replacer?: typeof exactly): string {
+  const text: string | undefined = JSON.stringify(value ?? null, replacer);
   if (text === undefined) throw new TypeError(`A ${typeof value} cannot be written as JSON`);
   return text;
 }
 
-const warned = new Set<string>();
+// TypeScript has no declarations of these functions.
+const { rawJSON, isRawJSON } = JSON as unknown as { rawJSON(text: string): object; isRawJSON(value: object): boolean };
 
-export function warnOnce(subject: string, text: string): void {
-  if (!warned.has(subject)) process.emitWarning(text);
-  warned.add(subject);
+/** Returns the class of an object whose content JSON would omit. */
+function lostClass(value: object): string | undefined {
+  const tag = Object.prototype.toString.call(value).slice(8, -1);
+  if (tag === "Object" || tag === "Array" || types.isBoxedPrimitive(value) || isRawJSON(value)) return undefined;
+  return ["Map", "Set", "Error"].includes(tag) || Object.keys(value).length === 0 ? tag : undefined;
 }
 
-/** The value has been written as JSON, so it has no cycles. */
-function hasCollection(value: unknown): boolean {
-  if (typeof value !== "object" || value === null || "toJSON" in value) return false;
-  if (Array.isArray(value)) return value.some(hasCollection);
-  return (
-    (Symbol.iterator in value && (types.isMap(value) || types.isSet(value))) || Object.values(value).some(hasCollection)
-  );
+const isLargeInteger = (value: unknown): value is number => Number.isInteger(value) && !Number.isSafeInteger(value);
+
+function exactly(this: Record<string, unknown>, key: string, value: unknown): unknown {
+  if (typeof value === "bigint") return rawJSON(String(value));
+  // Without an exponent, it would arrive as a BigInt.
+  if (isLargeInteger(value)) return rawJSON(value.toExponential());
+  let lost;
+  if (typeof value === "number") lost = Number.isFinite(value) ? undefined : String(value);
+  else if (value === null) lost = isDate(this[key]) ? "Invalid Date" : undefined;
+  else if (typeof value === "object") lost = lostClass(value);
+  if (lost === undefined) return value;
+  const place = key ? ` in the field ${encode(key)}` : "";
+  throw new TypeError(`${lost}${place} cannot be written as JSON. Convert it to an array, a plain object or a string`);
 }
 
-/** Like `encode`, for the data or the result of a job. It warns once if content is lost. */
-export function encodeData(value: unknown): string {
-  const text = encode(value);
-  if (text.includes("{}") && !warned.has("collection") && hasCollection(value)) {
-    warnOnce(
-      "collection",
-      "A Set or a Map in the data or the result of a job is sent as {}. Convert it to an array or a plain object",
-    );
-  }
-  return text;
-}
+/** Like `encode`, for the data or the result of a job. It rejects a value whose content would be lost. */
+export const encodeData = (value: unknown): string => encode(value, exactly);
 
-/** Like JSON.parse, for the data or the result of a job. It warns once if an integer is rounded. */
+/** Like JSON.parse, for the data or the result of a job. An integer that a number cannot hold becomes a BigInt. */
 export function parseData(text: string): unknown {
-  const value: unknown = JSON.parse(text);
-  if (!/(?:^|[:,[\s-])\d{16}/.test(text) || warned.has("integer")) return value;
-  const numbers =
-    text
-      .replace(/\\./g, "")
-      .replace(/"[^"]*"/g, "")
-      .match(/[\d.eE+-]{16,}/g) ?? [];
-  if (numbers.some((digits) => /^-?\d+$/.test(digits) && String(Number(digits)) !== digits)) {
-    warnOnce(
-      "integer",
-      "An integer in the data or the result of a job is beyond 2^53, " +
-        "and has been rounded. Send such numbers as strings",
-    );
-  }
-  return value;
+  if (!/(?:^|[:,[\s-])\d{16}/.test(text)) return JSON.parse(text);
+  return JSON.parse(text, (_, value: unknown, { source = "" }: { source?: string } = {}) =>
+    !Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value,
+  );
 }
 
 /** Returns the string that an object such as a Date or an ObjectId gives for itself. */
@@ -178,14 +167,14 @@ export function asText(value: unknown): string | undefined {
 }
 
 /**
- * Rejects a value whose content JSON omits, such as a Map or a Promise. All jobs but the first would be dropped as
- * duplicates.
+ * Rejects a value whose content JSON omits, such as a Map or a Promise. All such jobs would have the same id
+ * or key.
  */
-export function asId(value: unknown): string | undefined {
+export function asId(value: unknown, role = "an id"): string | undefined {
   const text = asText(value);
   if (typeof value === "string" || (text !== "{}" && text !== "null")) return text;
   if (text === "{}" && (Object(value).constructor?.name ?? "Object") === "Object") return text;
-  throw new TypeError(`${String(value)} cannot be an id, because its JSON is ${text}. Pass a string`);
+  throw new TypeError(`${String(value)} cannot be ${role}, because its JSON is ${text}. Pass a string`);
 }
 
 /** Returns the id that a job was sent with. `prefix` is what its task adds to an id. */

@@ -64,7 +64,7 @@ export async function prepareBatch(
   batch: object,
   queuePath = client.queuePath(topic),
 ): Promise<string> {
-  const texts = messages.map(encode);
+  const texts = messages.map((message) => encode(message));
   const parts = [];
   // The gateway would declare no group.
   if (client.declaredGroup(topic) !== undefined) await client.createNow(topic, client.timeout);
@@ -97,7 +97,7 @@ export function sentBatch<Result>(
   return {
     id,
     status,
-    wait: (options = {}) => awaitEnd(client, `Batch ${id} of queue ${topic}`, path, options),
+    wait: (options = {}) => awaitEnd(client, topic, `Batch ${id} of queue ${topic}`, path, options),
     async *results() {
       for await (const page of pages()) {
         for (const { job, state, value, error = state } of page) {

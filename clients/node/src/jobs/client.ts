@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { resolve } from "node:path";
 import type { Codec } from "../base/codec.js";
-import { GatewayError, ignoring } from "../base/errors.js";
+import { DrmqError, GatewayError, ignoring } from "../base/errors.js";
 import { type Address, type Call, Gateway } from "../base/gateway.js";
 import {
   DELAY_MS_MAX,
@@ -21,7 +21,6 @@ import {
   milliseconds,
   rejectOptions,
   takeBatch,
-  warnOnce,
 } from "../base/values.js";
 import type { Performer, RunningJob } from "./job.js";
 import type { Sent } from "./results.js";
@@ -38,12 +37,13 @@ export const testServer = { emptied: 0 };
 /** The capture of a unit test, which takes the place of every gateway. */
 export const capturing: {
   connection?: ReturnType<typeof connect>;
-  codecs: Map<string, Codec>;
   run?: Runner;
   recordRows?: (queue: string, rows: NewMessage[], ids: string[]) => void;
-} = { codecs: new Map() };
-/** What runs each task that was sent during a capture. */
-export const capturedApps = new Map<string | undefined, Performer | undefined>();
+} = {};
+/** The codec and the runner of each task that was sent during a capture, by `taskKey`. */
+export const capturedTasks = new Map<string, { codec: Codec; performer?: Performer }>();
+/** Apps with different queues can have tasks of the same name. */
+export const taskKey = (queue: string, task: string | undefined) => JSON.stringify([queue, task]);
 type Runner = (
   client: Client,
   queue: string,
@@ -205,6 +205,19 @@ export class Client {
     return `/consumer-groups/${encodeURIComponent(this.group)}${topicPath(topic)}`;
   }
 
+  hasClusterOf(other: Client): boolean {
+    return this.connection.address.url === other.connection.address.url;
+  }
+
+  /** The cluster of `parent` stores a chained job or a callback, which therefore cannot reach another. */
+  checkFollows(parent: Client, topic: string): void {
+    if (this.hasClusterOf(parent)) return;
+    throw new DrmqError(
+      `Queue ${topic} has another URL, but a chained job or a callback stays in the cluster of its parent. ` +
+        "Give both the same URL, or use send() in a task",
+    );
+  }
+
   request<T>(call: Call): Promise<T> {
     return this.connection.gateway.retry(call, this.timeout);
   }
@@ -246,10 +259,10 @@ export class Client {
     }
     const keep = keepResult === undefined ? undefined : String(milliseconds("keepResult", keepResult, 1, KEEP_MS_MAX));
     const headers = { ...trace, ...own, ...(keep && { [KEEP_HEADER]: keep, [GROUP_HEADER]: this.#resultGroup }) };
-    if (Number.isNaN(delay)) {
-      warnOnce("delay", "A job has the delay NaN, so it is due at once. Was the delay computed from an invalid Date?");
+    if (typeof priority === "number" && !Number.isFinite(priority)) {
+      throw new RangeError(`priority must be 0, 1, 2 or 3, not ${priority}`);
     }
-    const delay_ms = (delay && milliseconds("delay", delay)) || undefined;
+    const delay_ms = (Number.isNaN(delay) || delay ? milliseconds("delay", delay as Duration) : 0) || undefined;
     if (startAt !== undefined && delay !== undefined) throw new TypeError("Pass either delay or startAt");
     const deliver_at_ms = startAt === undefined ? undefined : epochMs("startAt", startAt);
     const expiry =
@@ -265,7 +278,7 @@ export class Client {
       value: encodeData(data),
       dedup_id: asId(id),
       ...replacing,
-      key: asText(key),
+      key: asId(key, "a key"),
       priority,
       delay_ms,
       deliver_at_ms,
@@ -335,6 +348,10 @@ export class Client {
     data: unknown,
     { cron, zone, every, noOverlap, ...options }: ScheduleOptions,
   ): Promise<void> {
+    for (const option of ["id", "untilFinished", "replace", "maxWait", "delay", "startAt"]) {
+      const value: unknown = Object(options)[option];
+      if (value || (option === "id" && value === 0)) throw new TypeError(`A schedule takes no option "${option}"`);
+    }
     if (isTime(options.expires)) {
       throw new TypeError("In a schedule, expires must be a duration, which counts from each occurrence");
     }

@@ -3,14 +3,14 @@
 //
 // A generator function does not run its body when it is called. A handler in the style of Bull, (job, done) => {},
 // reports its end through a callback, which this library does not pass. The number of parameters does not identify such
-// a handler, because a parameter may be unused or optional, so its source is examined. In doubt, a handler only gets
-// a warning. That includes every callback with an unusual name, because a minifier reuses names in inner functions.
+// a handler, because a parameter may be unused or optional, so its source is examined. A minifier reuses names in inner
+// functions, so a name that the handler declares again does not count.
+import { types } from "node:util";
 import { PermanentFailure } from "../base/errors.js";
-import { warnOnce } from "../base/values.js";
 
 type AnyHandler = (...args: never[]) => unknown;
 /** It applies if the handler gets at most `count` arguments. Unless it is certain, a returned promise disproves it. */
-type Flaw = { text: string; count: number; isCertain: boolean; onlyWarns?: boolean };
+type Flaw = { text: string; count: number; isCertain: boolean };
 
 const GENERATOR = "The handler is a generator function, whose body would never run. Use a plain or an async function";
 const COMMENTS_AND_STRINGS = /\/\/.*|\/\*[^]*?\*\/|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|`(?:\\.|[^`\\])*`/g;
@@ -46,30 +46,25 @@ function callbackFlaw(handler: AnyHandler): Flaw | undefined {
   const whole = source.slice(close + 1).replace(/^\s*(=>)?\s*/, "");
   const has = (pattern: string, text = whole) => new RegExp(pattern).test(text);
   const isOptional = has(
-    `${name}\\s*([?=]|!=|&&|\\|\\||\\)\\s*(=>|\\{))|(typeof\\s+|!|\\bif\\s*\\(\\s*)${name}(?![\\w$])`,
+    `${name}\\s*([?=]|!=|&&|\\|\\||\\)\\s*(=>|\\{))|(typeof\\s+|!|\\b(if|Boolean)\\s*\\(\\s*|&&\\s*(?=[\\w$]+\\s*\\)))${name}(?![\\w$])`,
   );
   const isBlock = whole.startsWith("{");
   const body = isAsync ? withoutAwaited(isBlock ? whole : "") : whole;
   const isCalledLater = has(`(=>|\\bfunction\\b)[^]*${name}\\s*\\(`, body);
   const hasUsualName = ["done", "cb", "callback"].includes(last);
   const isPassedOn = !isAsync && hasUsualName && has(`[(,]\\s*${name}\\s*\\)`);
-  if (isOptional || !(isCalledLater || isPassedOn)) return undefined;
-  const expects =
-    `the callback "${last}", but gets none. ` +
-    "Return a promise that settles when the work is done, for example with util.promisify";
+  const isDeclaredAgain = has(
+    `\\b(function|const|let|var)\\s*(\\*\\s*|[[{][^=]*)?${name}(?![\\w$])|${name}\\s*[,}\\]][^()]*\\)\\s*(=>|\\{)`,
+  );
+  if (isOptional || isDeclaredAgain || !(isCalledLater || isPassedOn)) return undefined;
   const hasOtherUse = has(`(?<!\\.(then|catch|finally)\\(\\s*)${name}(?![\\w$]|\\s*\\()`);
-  if (!hasUsualName || hasOtherUse) {
-    return {
-      text: `The handler seems to expect ${expects}`,
-      count: handler.length - 1,
-      isCertain: false,
-      onlyWarns: true,
-    };
-  }
+  const returnsNothing = isBlock && !has(`\\breturn\\b(?!\\s*(${name}\\s*\\(|[;}]))`);
   return {
-    text: `The handler expects ${expects}`,
+    text:
+      `The handler expects the callback "${last}", but gets none. Return a promise that settles when the work is ` +
+      "done, for example with util.promisify. If the parameter is optional, give it a default value",
     count: handler.length - 1,
-    isCertain: isAsync || (isBlock && !has(`\\breturn\\b(?!\\s*(${name}\\s*\\(|[;}]))`)),
+    isCertain: !hasOtherUse && (isAsync || returnsNothing),
   };
 }
 
@@ -85,6 +80,14 @@ export function checkHandler(handler: AnyHandler, count: number): void {
   if (flaw?.isCertain && count <= flaw.count) throw new TypeError(flaw.text);
 }
 
+/** A wrapper, such as a decorator, hides that a function is a generator. */
+function unlessGenerator(value: unknown): unknown {
+  if (typeof value !== "object" || !types.isGeneratorObject(value)) return value;
+  throw new PermanentFailure(
+    "The handler has returned a generator, which nothing runs. Iterate over it in the handler",
+  );
+}
+
 /** Returns a function that calls the handler, and throws if the handler has not done its work when it returns. */
 export function guarded<Args extends unknown[]>(handler: (...args: Args) => unknown): (...args: Args) => unknown {
   const flaw = flawOf(handler as unknown as AnyHandler);
@@ -92,9 +95,8 @@ export function guarded<Args extends unknown[]>(handler: (...args: Args) => unkn
     const applies = flaw && args.length <= flaw.count;
     if (applies && flaw.isCertain) throw new PermanentFailure(flaw.text);
     const value = handler(...args);
-    if (!applies || typeof Object(value).then === "function") return value;
-    if (!flaw.onlyWarns) throw new PermanentFailure(flaw.text);
-    warnOnce("callback", flaw.text);
-    return value;
+    if (typeof Object(value).then === "function") return Promise.resolve(value).then(unlessGenerator);
+    if (applies) throw new PermanentFailure(flaw.text);
+    return unlessGenerator(value);
   };
 }

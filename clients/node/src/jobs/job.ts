@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // A job as its handler sees it, and the outcome of running it.
+import { AsyncLocalStorage } from "node:async_hooks";
 import { inspect, types } from "node:util";
 import { DrmqError, PermanentFailure, Retry, Snooze, SoftTimeout } from "../base/errors.js";
 import {
@@ -7,18 +8,16 @@ import {
   KEEP_HEADER,
   KEEP_MS_MAX,
   PARENT_HEADER,
-  SCHEDULE_HEADER,
   UNSTORED,
   encode,
   encodeData,
   parseData,
-  warnOnce,
   withoutPrefix,
 } from "../base/values.js";
 import type { Client, NewMessage, SendOptions, Template } from "./client.js";
 import { type Policy, delayOf } from "./policy.js";
 import { isFromStop, signalsAreKnown } from "./programs.js";
-import { describe } from "./reason.js";
+import { describe, onlyError } from "./reason.js";
 import type { Headers } from "./trace.js";
 
 export const RESULT_BYTES_MAX = 200_000;
@@ -163,6 +162,8 @@ export function failure(policy: Policy, message: Message, text: string, error?: 
   };
 }
 
+export const runningJobs = new AsyncLocalStorage<RunningJob>();
+
 export class RunningJob implements Job<unknown> {
   readonly id: string;
   readonly key: string | null;
@@ -173,6 +174,8 @@ export class RunningJob implements Job<unknown> {
   /** The name of the task, if the job has one. */
   task = "";
   idPrefix = "";
+  /** The queues that the job's worker serves. */
+  workerQueues: readonly string[] = [];
   policy: Policy = {};
   /** It was asked to stop, so its outcome is discarded. */
   isStopped = false;
@@ -271,16 +274,20 @@ export class RunningJob implements Job<unknown> {
     const parent = "due_at" in this.message && {
       headers: { ...message.headers, [PARENT_HEADER]: `${this.queue}/${this.id}` },
     };
-    this.followUps(client).jobs.push(encode({ ...message, ...parent, topic }));
+    this.followUps(client, topic).jobs.push(encode({ ...message, ...parent, topic }));
   }
 
   /** `batches` are still being uploaded. */
-  followUps(client: Client): { jobs: string[]; batches: Promise<string>[] } {
+  followUps(client: Client, topic: string): { jobs: string[]; batches: Promise<string>[] } {
     if (this.#hasEnded) throw new DrmqError(`Job ${this.id} has ended, so it cannot chain jobs. Is an await missing?`);
-    if (client.connection.address.url !== this.#client.connection.address.url) {
-      throw new DrmqError("A chained job must use its parent's URL");
-    }
+    client.checkFollows(this.#client, topic);
     return (this.#followUps ??= { jobs: [], batches: [] });
+  }
+
+  /** Whether this job would hold a place that the jobs of that queue need, if it waited for them. */
+  wouldBlock(client: Client, topic: string): boolean {
+    const isSameGroup = client.group === this.#client.group && client.hasClusterOf(this.#client);
+    return !this.#hasEnded && isSameGroup && this.workerQueues.includes(topic);
   }
 
   parse(): this {
@@ -295,20 +302,17 @@ export class RunningJob implements Job<unknown> {
   /** `convert` prepares the return value for JSON, if it is stored. */
   async run(handler: () => unknown, convert = (value: unknown) => value): Promise<Outcome> {
     try {
-      const returned = await handler();
-      if (typeof returned === "object" && types.isGeneratorObject(returned)) {
-        warnOnce("generator", "A handler has returned a generator, which nothing runs. Its job counts as done");
-      }
-      const result = this.#keep(returned, convert);
+      const kept = this.#keep(await handler(), convert);
       this.#hasEnded = true;
-      if (!this.#followUps) return { route: "ack", result };
+      if (!this.#followUps) return { route: "ack", ...kept };
       const { jobs, batches } = this.#followUps;
       return {
         route: "ack",
-        result,
+        ...kept,
         followUps: `{"jobs":[${jobs.join()}],"batches":[${(await Promise.all(batches)).join()}]}`,
       };
-    } catch (error) {
+    } catch (thrown) {
+      const error = onlyError(thrown);
       this.#hasEnded = true;
       if (error instanceof UnknownTask) return decline(this.message, error);
       if (error instanceof Snooze) {
@@ -325,7 +329,8 @@ export class RunningJob implements Job<unknown> {
     }
   }
 
-  #keep(returned: unknown, convert: (value: unknown) => unknown): string | undefined {
+  /** The work is done, so a result that cannot be stored is no failure. Its reason is stored instead. */
+  #keep(returned: unknown, convert: (value: unknown) => unknown): Pick<Outcome, "result" | "log"> | undefined {
     const keep = KEEP_HEADER in this.message.headers ? this.headers[KEEP_HEADER] : "";
     if (!/^[1-9]\d{0,18}$/.test(keep)) return undefined;
     let value, problem;
@@ -336,14 +341,10 @@ export class RunningJob implements Job<unknown> {
     } catch (error) {
       problem = `The result is not JSON: ${error}`;
     }
-    if (problem) {
-      // A batch stores a result for each job. The field "keep" says that the sender has also asked for it.
-      // No sender waits for the result of a scheduled run.
-      if (BATCH_HEADER in this.headers ? Object(this.data).keep === true : !(SCHEDULE_HEADER in this.headers)) {
-        throw new PermanentFailure(problem);
-      }
-      value = encode({ $type: UNSTORED, value: problem.slice(0, 1000) });
-    }
-    return encode({ value, keep_ms: Math.min(Number(keep), KEEP_MS_MAX) });
+    if (problem) value = encode({ $type: UNSTORED, value: problem.slice(0, 1000) });
+    const result = encode({ value, keep_ms: Math.min(Number(keep), KEEP_MS_MAX) });
+    // A batch stores the result of each job, also if nobody reads it.
+    const isLogged = problem && !(BATCH_HEADER in this.headers);
+    return isLogged ? { result, log: `has succeeded, but has no result: ${problem}` } : { result };
   }
 }

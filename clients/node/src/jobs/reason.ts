@@ -27,6 +27,13 @@ function headline(error: unknown): string {
   return typeof code === "string" && !text.includes(code) ? `${text} [${code}]` : text;
 }
 
+/** An AggregateError with only one error, such as Snooze from Promise.any(), counts as that error. */
+export function onlyError(error: unknown): unknown {
+  const { name, errors } = Object(error);
+  const hasOne = name === "AggregateError" && Array.isArray(errors) && errors.length === 1 && errors[0] !== error;
+  return hasOne ? onlyError(errors[0]) : error;
+}
+
 function related(error: unknown): [label: string, error: unknown][] {
   const found = new Map<unknown, string>();
   for (let next, pending: [string, unknown][] = [["", error]]; (next = pending.pop()) && found.size < 10_000;) {
@@ -34,6 +41,11 @@ function related(error: unknown): [label: string, error: unknown][] {
     found.set(next[1], next[0]);
     if (!types.isNativeError(next[1])) continue;
     const { cause, errors } = next[1] as AggregateError;
+    // Its name also identifies the class that a compiler emits for `using`.
+    if (next[1].name === "SuppressedError") {
+      const { error, suppressed } = next[1] as Error & Record<"error" | "suppressed", unknown>;
+      pending.push(["While cleaning up: ", error], ["Including: ", suppressed]);
+    }
     if (cause !== undefined) pending.push(["Caused by: ", cause]);
     if (Array.isArray(errors)) for (const member of [...errors].reverse()) pending.push(["Including: ", member]);
   }

@@ -8,6 +8,7 @@ import {
   JobFailed,
   JobNotFound,
   NoResult,
+  PermanentFailure,
   ResultTimeout,
   isRetriable,
 } from "../base/errors.js";
@@ -25,6 +26,7 @@ import {
   unstored,
 } from "../base/values.js";
 import { type Client, SOCKETS_MAX, topicPath } from "./client.js";
+import { runningJobs } from "./job.js";
 
 // Further callers poll without waiting, so that connections stay free.
 const LONG_POLLS_MAX = SOCKETS_MAX / 2;
@@ -90,7 +92,10 @@ export interface SentJob<Result> {
   readonly id: string;
   /** Whether the queue already had the job. */
   readonly duplicate: boolean;
-  /** Waits for the handler's return value. Throws JobFailed, NoResult, ResultTimeout or GatewayError. */
+  /**
+   * Waits for the handler's return value. Throws JobFailed, NoResult, ResultTimeout or GatewayError. In a job, it
+   * throws PermanentFailure instead of waiting for a queue of the same worker.
+   */
   result(options?: WaitOptions): Promise<Result>;
   /** Returns the state and the progress, without waiting. */
   status(): Promise<JobStatus>;
@@ -140,6 +145,7 @@ type PathFinder = (request: Requester) => Promise<string | undefined>;
  */
 export async function awaitEnd<T extends { state: string }>(
   client: Client,
+  topic: string,
   name: string,
   path: string | PathFinder,
   options: WaitOptions,
@@ -150,12 +156,13 @@ export async function awaitEnd<T extends { state: string }>(
   rejectOptions(unknown);
   const deadline = timeout === undefined ? Infinity : performance.now() + milliseconds("timeout", timeout);
   const left = () => Math.max(0, deadline - performance.now());
+  const wouldBlock = left() > 0 && runningJobs.getStore()?.wouldBlock(client, topic);
   const once: Requester = (call) =>
     client.connection.gateway.once({ ...call, timeout: Math.min(RESPONSE_MS, left() + 5000), signal });
   const ask = async (): Promise<T> => {
     if (typeof path !== "string") path = (await path(once)) ?? path;
     if (typeof path !== "string") return { state: "pending" } as T;
-    const reply = await poll<T>(client, path, left(), signal);
+    const reply = await poll<T>(client, path, wouldBlock ? 0 : left(), signal);
     const other = ["gone", "cancelled"].includes(reply.state) && (await findOther?.(once));
     if (!other || other === path) return reply;
     path = other;
@@ -169,6 +176,13 @@ export async function awaitEnd<T extends { state: string }>(
     });
     if (!reply) continue;
     if (!["pending", "sending", "running"].includes(reply.state)) return reply;
+    // A retry would send the subtasks again.
+    if (wouldBlock) {
+      throw new PermanentFailure(
+        `${name} has not ended, and a job must not wait for a queue of its own worker, because that can block all ` +
+          "workers. Continue in another task, with chain() or with the callback of a batch",
+      );
+    }
     const hint = reply.state === "sending" ? ". Its jobs have not all been sent; see drmqctl batches list" : "";
     if (left() === 0) throw new ResultTimeout(`${name} has not ended in time${hint}`);
     await sleep(Math.min(1000, 25 * 2 ** round, left()));
@@ -245,8 +259,13 @@ function unlessNotFound(error: unknown): undefined {
   if (!(error instanceof JobNotFound)) throw error;
 }
 
-/** Only the history knows the attempts of a finished job that has no id. The user may not read it. */
-async function withLastRun(client: Client, topic: string, info: JobInfo): Promise<JobInfo> {
+/** Only the history knows the task and the attempts of a finished job that has no id. The user may not read it. */
+async function withLastRun(
+  client: Client,
+  topic: string,
+  info: JobInfo,
+  request: Requester = (call) => client.request(call),
+): Promise<JobInfo> {
   type Run = {
     outcome: string;
     attempt: number;
@@ -256,7 +275,7 @@ async function withLastRun(client: Client, topic: string, info: JobInfo): Promis
     ended_at: number;
   };
   const path = `${topicPath(topic)}/jobs/history?job=${info.job}&group=${encodeURIComponent(client.group)}&limit=1`;
-  const run = await client.request<{ runs: Run[] }>({ method: "GET", path }).then(
+  const run = await request<{ runs: Run[] }>({ method: "GET", path }).then(
     ({ runs }) => runs.at(0),
     (error: unknown) => (isRetriable(error) ? Promise.reject(error) : undefined),
   );
@@ -280,9 +299,10 @@ export async function otherTask(
   task: string,
   request?: Requester,
 ): Promise<string | undefined> {
-  const found = await findJob(client, topic, id, request).catch((error: unknown) => {
+  let found = await findJob(client, topic, id, request).catch((error: unknown) => {
     if (!(error instanceof JobNotFound || (error instanceof GatewayError && error.status === 403))) throw error;
   });
+  if (found && found.task === undefined) found = await withLastRun(client, topic, found, request);
   return found?.task === task ? undefined : found?.task;
 }
 
@@ -312,7 +332,7 @@ type OutboxRow = { isWaiting?: () => Promise<boolean> };
 export type Sent = { id: string; duplicate?: boolean; replaces?: string; formerId?: string };
 
 /**
- * With `task`, it neither returns the result of another task nor cancels its job. With `row`, the job may not exist
+ * With `task`, it neither describes nor cancels the job of another task. With `row`, the job may not exist
  * yet.
  */
 export function sentJob<Result>(
@@ -346,10 +366,12 @@ export function sentJob<Result>(
   const locate = async (request?: Requester) => (isPosition(id) ? id : (await find(request)).job);
   const path = (position: string) => `${topicPath(topic)}/partitions/${position.replace(":", "/results/")}`;
   const name = `Job ${id} of queue ${topic}`;
+  const checkTask = (other: string | undefined) => {
+    if (task && other && other !== task) throw new NoResult(`${name} belongs to task ${other}, not to ${task}`);
+  };
   const locateOwn = async (request?: Requester) => {
     const position = await locate(request);
-    const other = task && (await otherTask(client, topic, position, task, request));
-    if (other) throw new NoResult(`${name} belongs to task ${other}, not to ${task}`);
+    if (task) checkTask(await otherTask(client, topic, position, task, request));
     return position;
   };
   // The cluster forgets in time where a replaced position leads.
@@ -366,7 +388,14 @@ export function sentJob<Result>(
         value,
         error = "",
         exit_status,
-      } = await awaitEnd<ResultReply>(client, name, findPath, options, replaces === undefined ? undefined : findNewest);
+      } = await awaitEnd<ResultReply>(
+        client,
+        topic,
+        name,
+        findPath,
+        options,
+        replaces === undefined ? undefined : findNewest,
+      );
       if (state === "done") {
         const json = decodeResult(value);
         if (unstored(json)) throw new NoResult(`${name} has succeeded, but has no result: ${unstored(json)}`);
@@ -380,7 +409,7 @@ export function sentJob<Result>(
       throw new (status === "expired" ? JobExpired : NoResult)(`${name} has no result: ${decodeText(error)}`);
     },
     async status() {
-      const position = await locate().catch(unlessInOutbox);
+      const position = await locateOwn().catch(unlessInOutbox);
       if (!position) return { state: "pending" };
       const {
         state,
@@ -398,7 +427,12 @@ export function sentJob<Result>(
         error: error ? decodeText(error) : undefined,
       };
     },
-    info: () => find().then((info) => (info.attemptsKnown ? info : withLastRun(client, topic, info))),
+    async info() {
+      const found = await find();
+      const info = found.attemptsKnown ? found : await withLastRun(client, topic, found);
+      checkTask(info.task);
+      return info;
+    },
     async cancel() {
       for (const deadline = performance.now() + client.timeout; ; await sleep(OUTBOX_POLL_MS)) {
         const position = await locateOwn().catch(unlessInOutbox);

@@ -4,6 +4,7 @@
 import { randomUUID } from "node:crypto";
 import type { EventEmitter } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
+import { DrmqError } from "../base/errors.js";
 import { encode, withoutSecrets } from "../base/values.js";
 import { type NewMessage, capturing } from "../jobs/client.js";
 import { type Connection, type Transaction, hasCommitted, sessionOf } from "./transactions.js";
@@ -64,11 +65,10 @@ export async function hasRow(pool: OutboxPool, id: string): Promise<boolean> {
     Promise.reject(new Error("The pool has not answered in time")),
   );
   return Promise.race([read(), timeout]).catch((error: unknown) => {
-    process.emitWarning(
-      "Cannot read the outbox, so an earlier job with the same id may be taken for this one. " +
-        `${withoutSecrets(String(error))}`,
+    throw new DrmqError(
+      "Cannot read the outbox, so this job cannot be told from an earlier one with the same id. " +
+        `The App's pool needs a free client, and SELECT on drmq_outbox. ${withoutSecrets(String(error))}`,
     );
-    return false;
   });
 }
 

@@ -44,6 +44,9 @@ type Handle = Record<
 > & {
   raw?: { sql?: Template };
   isTransaction?: boolean;
+  "@instanceof"?: symbol;
+  manager?: Handle;
+  queryRunner?: object;
   sequelize: { query: Call };
   session?: { client?: PgClient };
   connection?: PgClient;
@@ -108,6 +111,12 @@ export function sessionOf(connection: Connection | Transaction): Session {
   const handle: Handle = Object(connection);
   const has = (method: keyof Handle) => typeof handle[method] === "function";
   if (has("authenticate")) rejectPool("Sequelize", "sequelize.transaction()");
+  if ("$pool" in handle && has("query")) rejectPool("pg-promise", "db.tx()");
+  // A DataSource, a repository and a query runner have a manager. Without a query runner, that uses the pool.
+  const manager = handle.manager ?? handle;
+  if (manager["@instanceof"] === Symbol.for("EntityManager") && !manager.queryRunner) {
+    rejectPool("TypeORM", "dataSource.transaction()");
+  }
   const template = has("toSql") && has("execute") && handle.raw?.sql;
   if (has("close") && (template || has("executePrepared"))) rejectPool("Prisma", "db.transaction(async (tx) => ...)");
   // Each statement uses its parameters once, and in order.

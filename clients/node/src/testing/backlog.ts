@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The jobs that a capture has yet to run, and the results of those that it has run.
 import { GatewayError } from "../base/errors.js";
-import { BATCH_HEADER, KEEP_HEADER, encode } from "../base/values.js";
+import { BATCH_HEADER, KEEP_HEADER, encode, encodeData } from "../base/values.js";
 import { type BatchSummary, SUMMARY_HEADER } from "../jobs/batch.js";
 import type { NewMessage } from "../jobs/client.js";
 import type { Message, RunningJob } from "../jobs/job.js";
@@ -60,7 +60,7 @@ export class Entry {
       snoozes,
       id,
       key,
-      value: encode(job.data),
+      value: encodeData(job.data),
       headers: { ...headers, ...this.headers },
       lease: "",
     };

@@ -3,9 +3,9 @@
 import { Codec } from "../base/codec.js";
 import { DrmqError } from "../base/errors.js";
 import type { Call, Gateway } from "../base/gateway.js";
-import { encode, rejectOptions } from "../base/values.js";
+import { encode, encodeData, parseData, rejectOptions } from "../base/values.js";
 import type { BatchSummary } from "../jobs/batch.js";
-import { type Client, type NewMessage, capturedApps, capturing } from "../jobs/client.js";
+import { type Client, type NewMessage, capturedTasks, capturing, taskKey } from "../jobs/client.js";
 import { type Message as Delivery, type Outcome, type Performer, type Progress, RunningJob } from "../jobs/job.js";
 import { callbackFor } from "../worker/dead.js";
 import { Backlog, Entry } from "./backlog.js";
@@ -93,7 +93,7 @@ class Capture {
       outcomes.map((outcome, i) =>
         outcome instanceof Error
           ? { job: `0:${i}`, state: "dead", error: String(outcome) }
-          : { job: `0:${i}`, state: "done", value: encode(new Codec().encode(outcome)) },
+          : { job: `0:${i}`, state: "done", value: encodeData(new Codec().encode(outcome)) },
       ),
     );
     return {
@@ -124,7 +124,7 @@ class Capture {
         throw new DrmqError(`Task ${entry.job.task} is still waiting after ${limit} attempts in all`);
       }
       this.#backlog.waiting.delete(entry);
-      const app = capturedApps.get(entry.job.task);
+      const app = capturedTasks.get(taskKey(entry.job.queue, entry.job.task))?.performer;
       if (!app) continue;
       ran.push(entry.job);
       await this.#attempt(app, entry, retry);
@@ -168,8 +168,8 @@ class Capture {
   #record(how: CapturedJob["how"], queue: string, messages: Message[], rows: string[] = []): Entry[] {
     this.#noticeClear();
     return messages.map(({ value, topic = queue, ...options }, i) => {
-      const data = JSON.parse(value);
-      const codec = capturing.codecs.get(data?.task);
+      const data = parseData(value) as { task?: string; args?: unknown; omitted?: number[] };
+      const codec = capturedTasks.get(taskKey(topic, data?.task))?.codec;
       const args = codec
         ? (codec.decode(data.args) as unknown[]).map((arg, i) => (data.omitted?.includes(i) ? undefined : arg))
         : [];
@@ -181,12 +181,11 @@ class Capture {
   }
 
   #recordBatch({ topic, group = "workers", parts = [], jobs = [], then, on_failure, keep_ms }: NewBatch): void {
-    const withKeep = (job: Message) => (JSON.parse(job.value).keep ? { ...job, keep_ms } : job);
     const id = `0:${this.jobs.length}`;
     const entries = this.#record(
       "batch",
       topic,
-      [...parts.flatMap((part) => this.#parts[part]), ...jobs].map(withKeep),
+      [...parts.flatMap((part) => this.#parts[part]), ...jobs].map((job) => ({ ...job, keep_ms })),
     );
     const callbacks = [
       ...this.#record("then", topic, then ? [then] : []),
@@ -239,7 +238,7 @@ class Capture {
   }
 
   #recordDeath({ task, queue, message, attempt }: RunningJob, error: string): void {
-    const template = capturedApps.get(task)?.onDead?.(task);
+    const template = capturedTasks.get(taskKey(queue, task))?.performer?.onDead?.(task);
     if (template) {
       this.#record("onDead", queue, [
         JSON.parse(encode(callbackFor(template, queue, { ...message, origin: message, error, attempts: attempt }))),
@@ -263,7 +262,7 @@ class Capture {
       {
         partition: 0,
         offset: 0,
-        value: encode(data),
+        value: encodeData(data),
         headers: {},
         delivery: this.attempt,
         snoozes: this.snoozes,

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Finds the settings of a container that do not suit drmq-tasks-node.
+// Finds the number of CPUs that a container may use.
 import { readFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
 
 function read(path: string): string {
   try {
@@ -30,21 +31,5 @@ function cpuQuota(): number {
   return lowest;
 }
 
-/** `defaultProcesses` is undefined if the user has chosen the number. */
-export function containerWarnings(defaultProcesses: number | undefined): string[] {
-  const texts: string[] = [];
-  const quota = cpuQuota();
-  if (process.pid === 1) {
-    texts.push(
-      "The worker is process 1, but Node cannot reap the programs that jobs leave behind, " +
-        "so they stay as zombies. Start the container with --init, or with init: true in Compose",
-    );
-  }
-  if (defaultProcesses && Math.ceil(quota) < defaultProcesses) {
-    texts.push(
-      `The worker starts a process for each of ${defaultProcesses} CPUs, ` +
-        `but its CPU quota is only ${Number(quota.toFixed(2))}. Choose the number with --processes`,
-    );
-  }
-  return texts;
-}
+/** Node itself follows only some quotas. */
+export const usableCpus = () => Math.min(availableParallelism(), Math.ceil(cpuQuota()));

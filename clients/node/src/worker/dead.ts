@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The onDead callbacks of an App, and their argument. letters.ts sends them.
 import type { Codec } from "../base/codec.js";
-import { PARENT_HEADER, encode, withoutPrefix } from "../base/values.js";
-import type { Template } from "../jobs/client.js";
+import { PARENT_HEADER, encode, encodeData, parseData, withoutPrefix } from "../base/values.js";
+import type { Client, Template } from "../jobs/client.js";
 import type { Message } from "../jobs/job.js";
 
 const DEAD_TYPE = "drmq.dead";
@@ -90,14 +90,14 @@ export function callbackFor(template: Template, queue: string, letter: Letter): 
     error: letter.error ?? letter.stderr ?? "",
     attempts: letter.attempts,
   };
-  const data = JSON.parse(template.value);
+  const data = Object(parseData(template.value));
   data.args[0] = { $type: DEAD_TYPE, value };
-  return { ...template, value: encode(data), headers: { ...Object.fromEntries(inherited), ...own } };
+  return { ...template, value: encodeData(data), headers: { ...Object.fromEntries(inherited), ...own } };
 }
 
 function restore(codec: Codec, prefixOf: (task: string) => string, stored: Stored): DeadJob {
   const { job, queue, id, own_id, error, attempts } = stored;
-  const { task, args: sent = [], kwargs = {}, omitted = [] } = JSON.parse(job);
+  const { task, args: sent = [], kwargs = {}, omitted = [] } = Object(parseData(job));
   let args: unknown[] = sent;
   try {
     if (Object.keys(kwargs).length > 0) args = [...args, kwargs];
@@ -111,13 +111,15 @@ function restore(codec: Codec, prefixOf: (task: string) => string, stored: Store
 /** @internal */
 export class OnDead {
   // The key undefined has the default.
-  readonly #byTask = new Map<string | undefined, DeadCallback & { [TEMPLATE](): Template }>();
+  readonly #byTask = new Map<string | undefined, DeadCallback & { [TEMPLATE](parent: Client): Template }>();
+  readonly #client: Client;
 
-  constructor(codec: Codec, prefixOf: (task: string) => string) {
+  constructor(client: Client, codec: Codec, prefixOf: (task: string) => string) {
+    this.#client = client;
     const store = ({ task, args, ownId, ...facts }: DeadJob): Stored => ({
       ...facts,
       own_id: ownId === undefined ? null : prefixOf(task) + ownId,
-      job: encode({ task, args: codec.encode(args) }),
+      job: encodeData({ task, args: codec.encode(args) }),
     });
     codec.register<DeadJob, Stored>(DEAD_TYPE, DeadJob, store, (stored) => restore(codec, prefixOf, stored));
   }
@@ -130,7 +132,10 @@ export class OnDead {
 
   template(task: string): Template | null {
     const isCallback = [...this.#byTask.values()].some(({ name }) => name === task);
-    return (this.#byTask.get(task) ?? (isCallback ? undefined : this.#byTask.get(undefined)))?.[TEMPLATE]() ?? null;
+    return (
+      (this.#byTask.get(task) ?? (isCallback ? undefined : this.#byTask.get(undefined)))?.[TEMPLATE](this.#client) ??
+      null
+    );
   }
 
   callbacks(tasks: string[]): [string, Template | null][] | undefined {

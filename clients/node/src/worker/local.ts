@@ -17,6 +17,7 @@ class LocalRunner implements Runner {
   constructor(
     readonly performer: Performer,
     readonly capacity: number,
+    readonly queues: string[],
   ) {}
 
   dispatch(): void {
@@ -66,6 +67,7 @@ class LocalRunner implements Runner {
       const job = new RunningJob(held.message, held.source.name, this.performer.client, (text) =>
         this.worker.progress(held, text),
       );
+      job.workerQueues = this.queues;
       held.begin = performance.now();
       held.onLost = () => job.abort("has lost its lease");
       this.#running.set(held, job);
@@ -92,7 +94,11 @@ export function workHere(
   const worker = new Worker(
     performer.client.connection.address,
     sources,
-    new LocalRunner(performer, options.concurrency ?? 1),
+    new LocalRunner(
+      performer,
+      options.concurrency ?? 1,
+      sources.map(({ name }) => name),
+    ),
     options,
     blocked,
   );

@@ -7,8 +7,8 @@ import type { Policy } from "../jobs/policy.js";
 import type { Schedules } from "../jobs/schedules.js";
 import type { Source } from "./worker.js";
 
-/** `maxMemory` is in bytes, or 0 for no limit. */
-export type ChildOptions = { file: string; concurrency: number; maxMemory: number };
+/** `maxMemory` is in bytes, or 0 for no limit. Without `queues`, the worker serves all of the App. */
+export type ChildOptions = { file: string; concurrency: number; maxMemory: number; queues?: string[] };
 /** Describes the application to the parent, which never loads it. */
 export type Manifest = {
   address: Address;

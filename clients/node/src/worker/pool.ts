@@ -55,11 +55,11 @@ class Child {
   /** Why it has ended, and the ticket of the job that caused that, as far as they are known. */
   end?: { reason: string; ticket: number | null };
 
-  constructor({ file, concurrency, maxMemory }: ChildOptions) {
+  constructor({ file, concurrency, maxMemory, queues }: ChildOptions) {
     const args = [
       ...process.execArgv,
       join(__dirname, "../child.js"),
-      JSON.stringify({ file, concurrency, maxMemory }),
+      JSON.stringify({ file, concurrency, maxMemory, queues }),
       String(process.pid),
     ];
     this.process = spawn(process.execPath, args, {
