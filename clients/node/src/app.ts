@@ -314,7 +314,7 @@ export class App {
     for (const name of this.#limits.keys()) {
       if (!attempts.has(name)) {
         throw new DrmqError(
-          `No worker of this App would apply the limits of queue ${name}, because it runs no task of that queue. Correct the name, or set the limits in the App that runs those tasks`,
+          `Queue ${name} has limits, but no task uses it. Correct its name, or pass the limits to new Queue()`,
         );
       }
     }

@@ -16,7 +16,7 @@ import {
   taskKey,
 } from "./jobs/client.js";
 import type { Performer, RunningJob } from "./jobs/job.js";
-import { type SentJob, checkId, jobName, otherTask, sentJob } from "./jobs/results.js";
+import { type SentJob, checkId, isPosition, jobName, otherTask, sentJob } from "./jobs/results.js";
 import { type Headers, traceHeaders, traced } from "./jobs/trace.js";
 import { TEMPLATE } from "./worker/dead.js";
 import { type Connection, type OutboxPool, hasRow, insertRows } from "./outbox/outbox.js";
@@ -246,7 +246,8 @@ export class Task<Args extends unknown[], Result> {
    */
   job(id: string | number): SentJob<Result> {
     const [name, bare] = [jobName(id, this.#owner.idPrefix), jobName(id)];
-    const sent = { id: name, formerId: bare === name ? undefined : bare };
+    const rivalId = isPosition(name) ? `id:${this.#owner.idPrefix}${name}` : undefined;
+    const sent = { id: name, formerId: bare === name ? undefined : bare, rivalId };
     return sentJob(this.#owner.client, this.queue, sent, this.#decode, this.name);
   }
 

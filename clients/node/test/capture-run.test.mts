@@ -181,15 +181,18 @@ test("the only error of a group counts as itself, and a failed clean-up hides ne
   const [capture, own] = [start(t), new App("errors")];
   const any = own.task("any", { attempts: 3 }, (count: number) => {
     const error = currentJob().snoozes ? new PermanentFailure("never") : new Snooze("1h");
-    return Promise.any(Array(count).fill(Promise.reject(error)));
+    return Promise.any([error, error, new Error("down")].slice(0, count).map((one) => Promise.reject(one)));
   });
   const using = own.task("using", { attempts: 1 }, () => {
     (0, eval)("{ using file = { [Symbol.dispose]() { throw new Error('no close'); } }; throw new Error('no paper'); }");
   });
-  const sent = [await any.send(1), await any.send(2), await using.send()];
+  const sent = [await any.send(1), await any.send(2), await any.send(3), await using.send()];
   await capture.run({ retry: true });
-  const [one, two, both] = await Promise.all(sent.map((job) => job.info()));
-  assert.deepEqual([one.snoozes, one.attempts, two.snoozes, two.attempts], [1, 1, undefined, 3]);
+  const [one, two, mixed, both] = await Promise.all(sent.map((job) => job.info()));
+  assert.deepEqual(
+    [one, two, mixed].map(({ snoozes = 0, attempts }) => `${snoozes} ${attempts}`),
+    ["1 1", "1 1", "0 3"],
+  );
   assert.match(String(both.error), /Including: Error: no paper.*While cleaning up: Error: no close/s);
 });
 
@@ -227,10 +230,10 @@ test("settings that could have no effect are errors", async () => {
   const [limited, parent] = [new App("limited"), new App("parent", { url: "http://127.0.0.1:1" })];
   limited.task("t", () => {});
   limited.queue("misspelled", { concurrency: 1 });
-  await assert.rejects(limited.work({ signal: AbortSignal.abort() }), /limits of queue misspelled/);
+  await assert.rejects(limited.work({ signal: AbortSignal.abort() }), /misspelled has limits/);
   const task = parent.task("t", { onDead: note }, () => {});
-  await assert.rejects(parent.work({ signal: AbortSignal.abort() }), /Queue tasks has another URL/);
-  await assert.rejects(task.batch([], { then: note }), /Queue tasks has another URL/);
+  await assert.rejects(parent.work({ signal: AbortSignal.abort() }), /Queue tasks has another url/);
+  await assert.rejects(task.batch([], { then: note }), /Queue tasks has another url/);
 });
 
 test("wrong definitions fail at once", () => {

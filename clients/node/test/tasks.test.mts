@@ -169,7 +169,10 @@ describe("tasks", { concurrency: 4 }, () => {
     ];
     t.after(() => (stop.abort(), Promise.all(workers)));
     for (const job of [...(await tasks.invoice.sendMany([["result"], ["batch"]])), await plain.send(1)]) {
-      await assert.rejects(job.result(wait), { name: "JobFailed", message: /must not wait.*chain.*batch/ });
+      await assert.rejects(job.result(wait), {
+        name: "JobFailed",
+        message: /cannot wait for (job|batch) .*chainBatch/,
+      });
     }
     const ended = await tasks.price.send();
     await ended.result(wait);

@@ -161,6 +161,9 @@ it("an id can be a number, and a position names only a job of the same task", as
     }
   }
   assert.equal((await waiting.status()).state, "delayed");
+  await same.options({ id: waiting.id }).send(3);
+  await assert.rejects(same.job(waiting.id).cancel(), /is a position .* but also the id/);
+  assert.equal(await same.job(`id:same:${waiting.id}`).result(wait), 3);
   await chain.send();
   await until(() =>
     same

@@ -6,7 +6,7 @@ import { App, ResultTimeout } from "drmq";
 import pg from "pg";
 
 const pool = new pg.Pool();
-export const app = new App("tasks", { outbox: pool });
+export const app = new App("tasks", { outbox: pool, idsPerTask: false });
 const echo = app.task("echo", { keepResult: "1h" }, (value: unknown) => value);
 app.task("echo.count", (summary: { total: number }) => summary.total);
 let warnings = 0;

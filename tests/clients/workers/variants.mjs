@@ -8,9 +8,9 @@ import { inspect } from "node:util";
 import { App, Queue, currentJob } from "drmq";
 import { startCapture } from "drmq/testing";
 
-const { STYLE, OUTBOX, IDS_PER_TASK } = process.env;
+const { STYLE, OUTBOX } = process.env;
 const outbox = OUTBOX && new (await import("pg")).default.Pool({ connectionString: OUTBOX });
-export const app = new App("shop", { outbox, idsPerTask: IDS_PER_TASK && JSON.parse(IDS_PER_TASK) });
+export const app = new App("shop", { outbox });
 
 const variable = new AsyncLocalStorage();
 const enter = (job, header) => header in job.headers && variable.enterWith(job.headers[header]);
@@ -39,7 +39,7 @@ async function capture() {
     await tenant.options({ id: "own" }).send(),
     await fail.send("argument"),
   ];
-  const states = () => Promise.all(jobs.map(async (job) => (await tenant.job(job.id).status()).state));
+  const states = () => Promise.all(jobs.map(async (job, i) => (await (i < 3 ? tenant : fail).job(job.id).status()).state));
   const errorOf = (promise) => promise.catch((error) => error.name);
   console.log(JSON.stringify([
     await states(),
@@ -51,20 +51,8 @@ async function capture() {
   ]));
 }
 
-async function sendTwo(task, hasIds) {
-  startCapture();
-  for (const id of ["a", "b"]) await task.options(hasIds ? { id } : {}).send();
-}
-
 const programs = {
   capture,
-  ids: () => sendTwo(tenant, true),
-  "no-ids": () => sendTwo(tenant, false),
-  "lone-ids"() {
-    const other = new App("tasks");
-    other.task("second", { queue: "others" }, () => {});
-    return sendTwo(other.task("tenant", () => {}), true);
-  },
   show() {
     console.log(inspect([app, tenant, new Queue("shop")], { depth: 10, showHidden: true }));
     return app.ping();

@@ -77,6 +77,19 @@ export class Snooze extends DrmqError {
 /** A worker has stopped without waiting for its running jobs. They are back in their queues. */
 export class Interrupted extends DrmqError {}
 
+function leavesOf(error: unknown, depth = 0): unknown[] {
+  const { name, errors } = Object(error);
+  const isGroup = name === "AggregateError" && Array.isArray(errors) && errors.length > 0 && depth < 10;
+  return isGroup ? errors.flatMap((one) => leavesOf(one, depth + 1)) : [error];
+}
+
+/** An AggregateError counts as its only error, or as one of them if all are PermanentFailure or all are Snooze. */
+export function soleError(error: unknown): unknown {
+  const leaves = leavesOf(error);
+  if (leaves.length === 1 || leaves.every((leaf) => leaf instanceof PermanentFailure)) return leaves[0];
+  return leaves.every((leaf) => leaf instanceof Snooze) ? leaves.reduce((a, b) => (b.after > a.after ? b : a)) : error;
+}
+
 export function ignoring(...statuses: number[]): (error: unknown) => undefined {
   return (error) => {
     if (!(error instanceof GatewayError && statuses.includes(error.status))) throw error;

@@ -213,8 +213,8 @@ export class Client {
   checkFollows(parent: Client, topic: string): void {
     if (this.hasClusterOf(parent)) return;
     throw new DrmqError(
-      `Queue ${topic} has another URL, but a chained job or a callback stays in the cluster of its parent. ` +
-        "Give both the same URL, or use send() in a task",
+      `Queue ${topic} has another url, but chained jobs and callbacks stay in their cluster. ` +
+        "Give it the same url, or chain a task that sends the job",
     );
   }
 

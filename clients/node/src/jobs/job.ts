@@ -2,7 +2,7 @@
 // A job as its handler sees it, and the outcome of running it.
 import { AsyncLocalStorage } from "node:async_hooks";
 import { inspect, types } from "node:util";
-import { DrmqError, PermanentFailure, Retry, Snooze, SoftTimeout } from "../base/errors.js";
+import { DrmqError, PermanentFailure, Retry, Snooze, SoftTimeout, soleError } from "../base/errors.js";
 import {
   BATCH_HEADER,
   KEEP_HEADER,
@@ -17,7 +17,7 @@ import {
 import type { Client, NewMessage, SendOptions, Template } from "./client.js";
 import { type Policy, delayOf } from "./policy.js";
 import { isFromStop, signalsAreKnown } from "./programs.js";
-import { describe, onlyError } from "./reason.js";
+import { describe } from "./reason.js";
 import type { Headers } from "./trace.js";
 
 export const RESULT_BYTES_MAX = 200_000;
@@ -312,7 +312,7 @@ export class RunningJob implements Job<unknown> {
         followUps: `{"jobs":[${jobs.join()}],"batches":[${(await Promise.all(batches)).join()}]}`,
       };
     } catch (thrown) {
-      const error = onlyError(thrown);
+      const error = soleError(thrown);
       this.#hasEnded = true;
       if (error instanceof UnknownTask) return decline(this.message, error);
       if (error instanceof Snooze) {

@@ -27,13 +27,6 @@ function headline(error: unknown): string {
   return typeof code === "string" && !text.includes(code) ? `${text} [${code}]` : text;
 }
 
-/** An AggregateError with only one error, such as Snooze from Promise.any(), counts as that error. */
-export function onlyError(error: unknown): unknown {
-  const { name, errors } = Object(error);
-  const hasOne = name === "AggregateError" && Array.isArray(errors) && errors.length === 1 && errors[0] !== error;
-  return hasOne ? onlyError(errors[0]) : error;
-}
-
 function related(error: unknown): [label: string, error: unknown][] {
   const found = new Map<unknown, string>();
   for (let next, pending: [string, unknown][] = [["", error]]; (next = pending.pop()) && found.size < 10_000;) {

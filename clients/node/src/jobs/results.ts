@@ -179,8 +179,8 @@ export async function awaitEnd<T extends { state: string }>(
     // A retry would send the subtasks again.
     if (wouldBlock) {
       throw new PermanentFailure(
-        `${name} has not ended, and a job must not wait for a queue of its own worker, because that can block all ` +
-          "workers. Continue in another task, with chain() or with the callback of a batch",
+        `A job cannot wait for ${name[0].toLowerCase()}${name.slice(1)}, because its own worker serves that queue. ` +
+          "Continue the work with chain, or with chainBatch and a callback",
       );
     }
     const hint = reply.state === "sending" ? ". Its jobs have not all been sent; see drmqctl batches list" : "";
@@ -259,6 +259,11 @@ function unlessNotFound(error: unknown): undefined {
   if (!(error instanceof JobNotFound)) throw error;
 }
 
+/** The user may only be allowed to send. */
+function unlessUnknown(error: unknown): undefined {
+  if (!(error instanceof GatewayError && error.status === 403)) unlessNotFound(error);
+}
+
 /** Only the history knows the task and the attempts of a finished job that has no id. The user may not read it. */
 async function withLastRun(
   client: Client,
@@ -291,7 +296,7 @@ async function withLastRun(
   };
 }
 
-/** Returns the job's task if that is known not to be `task`. The user may only be allowed to send. */
+/** Returns the job's task if that is known not to be `task`. */
 export async function otherTask(
   client: Client,
   topic: string,
@@ -299,9 +304,7 @@ export async function otherTask(
   task: string,
   request?: Requester,
 ): Promise<string | undefined> {
-  let found = await findJob(client, topic, id, request).catch((error: unknown) => {
-    if (!(error instanceof JobNotFound || (error instanceof GatewayError && error.status === 403))) throw error;
-  });
+  let found = await findJob(client, topic, id, request).catch(unlessUnknown);
   if (found && found.task === undefined) found = await withLastRun(client, topic, found, request);
   return found?.task === task ? undefined : found?.task;
 }
@@ -327,9 +330,9 @@ export async function cancelJobs(client: Client, topic: string, jobs: string[]):
 type OutboxRow = { isWaiting?: () => Promise<boolean> };
 /**
  * `replaces` is the id of a job that was sent with `replace`. `formerId` is the id under which the job is stored if it
- * was sent without `idsPerTask`.
+ * was sent without `idsPerTask`. `rivalId` is the id that the caller may have meant by a position.
  */
-export type Sent = { id: string; duplicate?: boolean; replaces?: string; formerId?: string };
+export type Sent = { id: string; duplicate?: boolean; replaces?: string; formerId?: string; rivalId?: string };
 
 /**
  * With `task`, it neither describes nor cancels the job of another task. With `row`, the job may not exist
@@ -338,7 +341,7 @@ export type Sent = { id: string; duplicate?: boolean; replaces?: string; formerI
 export function sentJob<Result>(
   client: Client,
   topic: string,
-  { id, duplicate = false, replaces, formerId }: Sent,
+  { id, duplicate = false, replaces, formerId, rivalId }: Sent,
   decode = (json: unknown) => json,
   task?: string,
   row?: OutboxRow,
@@ -369,7 +372,16 @@ export function sentJob<Result>(
   const checkTask = (other: string | undefined) => {
     if (task && other && other !== task) throw new NoResult(`${name} belongs to task ${other}, not to ${task}`);
   };
+  const checkRival = async (request?: Requester) => {
+    const rival = rivalId && (await findJob(client, topic, rivalId, request).catch(unlessUnknown));
+    if (!rival || (rival.task ?? task) !== task || [rival.job, rival.firstJob].includes(id)) return;
+    throw new DrmqError(
+      `${id} is a position in queue ${topic}, but also the id of job ${rival.job}. ` +
+        `For that job, pass ${encode(rivalId)}. For the position, use Queue.job`,
+    );
+  };
   const locateOwn = async (request?: Requester) => {
+    await checkRival(request);
     const position = await locate(request);
     if (task) checkTask(await otherTask(client, topic, position, task, request));
     return position;
@@ -428,6 +440,7 @@ export function sentJob<Result>(
       };
     },
     async info() {
+      await checkRival();
       const found = await find();
       const info = found.attemptsKnown ? found : await withLastRun(client, topic, found);
       checkTask(info.task);
