@@ -766,7 +766,7 @@ class Machine(RuleBasedStateMachine):
             return same("The response", reply, "a job" if job else "not-found")
         if operation == "result":
             state, value = reply
-            if state == "done" and job.batch and isinstance(value, dict):  # the libraries' mark for "not JSON"
+            if state == "done" and job.result is None and isinstance(value, dict):  # the libraries' mark for "not JSON"
                 state, value = "none", None
             if state == "dead" and job.state == "dead" and (not job.error or job.error in str(value)):
                 value = job.error

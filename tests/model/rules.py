@@ -347,11 +347,8 @@ class Queue:
                 follow_up.follows, self.last_follow_ups[line] = self.last_follow_ups.get(line), follow_up
 
     def return_other_than_json(self, job: Job, follow_ups: list[tuple["Queue", Job]]) -> None:
-        """A library's handler fails only if the sender has asked for its result. A batch does not ask."""
-        if job.keep_result and not job.batch:
-            self.fail(job, "not JSON", True, is_rejected=True)
-        else:
-            self.acknowledge(job, None, follow_ups)
+        """A result that cannot be stored fails no job, so the follow-ups are sent."""
+        self.acknowledge(job, None, follow_ups)
 
     def fail(self, job: Job, error: str | None, has_backoff: bool, is_rejected: bool = False) -> None:
         """A nack uses an attempt. So does the end of a lease. The last one makes a dead letter, unless cancelled."""

@@ -32,7 +32,7 @@ END
         PATH=$DRMQ_RELEASE/build/bin:$PATH
         cp -r "$released/python/tests" .
         sed -i -f "$root/tests/upgrade/python-names.sed" tests/test_jobs.py
-        run_pytest tests/test_jobs.py
+        run_pytest tests/test_jobs.py --deselect tests/test_jobs.py::test_failures # a large result is no longer a failure
         cp "$released"/node/test/*.mts .
         "$built/node/node_modules/.bin/tsc" --typeRoots "$built/node/node_modules/@types" --types node --strict --module nodenext \
                 --target es2022 --lib es2022 --skipLibCheck jobs.test.mts

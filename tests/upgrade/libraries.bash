@@ -27,16 +27,8 @@ make_exceptions() {
                 tests/clients/outbox/{site_tasks,test_django,test_outbox,test_sqlalchemy}.py; do
                 except current "$file" "$(cat "$root/tests/upgrade/python-names.sed")" 'It uses private names, or the backport django-tasks.'
         done
-        for file in $(cd "$tree" && grep -rl --include='*.py' --include='*.bats' 'drmq\.App(' clients/python/tests tests/clients); do
-                [ "$file" = tests/clients/python.bats ] ||
-                        except current "$file" "$(cat "$root/tests/upgrade/python-steps.sed")" 'It takes the upgrade steps for an App.'
-        done
-        except current clients/python/tests/test_capture_run.py '/"needs App"/d' 'It expects that an App has no name by default.'
-        except current clients/python/tests/test_tasks.py 's/count("ids_per_task=True")/count("ids_per_task=False")/' \
-                'It expects the cure that a warning named.'
-        except current tests/clients/workers/test_variants.py 's/^def test_ids_that_several_tasks_share/def left_out_ids/' \
-                'It expects a warning of shared ids.'
 
+        upgrade_python_programs
         upgrade_node_programs
 
         # These cases imitate a program older than the release, which need not work.
@@ -44,6 +36,44 @@ make_exceptions() {
         leave_out current tests/clients/outbox/test_outbox.py the_golden_replacing_rows_are_held_until_the_cluster_is_upgraded
         leave_out current tests/clients/outbox/test_django.py the_ids_of_earlier_versions_resolve_and_older_clusters_work
         leave_out current tests/clients/workers/test_history.py an_older_gateway_behind_the_same_address_still_gets_the_acknowledgement
+}
+
+# Applies the changelog's upgrade steps for the Python library.
+upgrade_python_programs() {
+        local file tests=clients/python/tests
+
+        for file in $(cd "$tree" && grep -rl --include='*.py' --include='*.bats' 'drmq\.App(' "$tests" tests/clients); do
+                [ "$file" = tests/clients/python.bats ] ||
+                        except current "$file" "$(cat "$root/tests/upgrade/python-steps.sed")" 'An App needs its queue, and keeps its ids.'
+        done
+        except current "$tests/test_capture_run.py" '/"needs App"/d' 'An App is named after its queue.'
+        except current "$tests/test_tasks.py" 's/count("ids_per_task=True")/count("ids_per_task=False")/; s/chain\.job(sent/echo.job(sent/' \
+                'A warning names another cure, and a task finds only its own jobs.'
+        except current "$tests/test_handlers.py" '/^    returning,$/d; s/\[plain, asynchronous, IDLE\[0\]\]/[IDLE[0]]/
+                s/\[app.task(greeter("same")), app.task(greeter("same"))\]/[app.task(greeter("same"))] * 2/
+                /assert "Two functions have the task name"/d' 'A generator is rejected, and a name has one function.'
+        except current "$tests/test_models.py" 's/ValueError, drmq.PermanentFailure), match/ValueError, drmq.NoResult), match/
+                s/except drmq.PermanentFailure as error/except TypeError as error/; /match="Invalid argument item/,+1d' \
+                'A job with an invalid argument is retried, and one without a result succeeds.'
+        except current "$tests/test_job_control.py" 's/in "mail", "misspelled":/in ["mail"]:/; s/ and "ignores the limits of.*//' \
+                'The limits of an unknown queue are rejected.'
+        except current tests/clients/options/test_options.py '/^TABLE/,/^"""/s/\bwe\?\b/e/g' 'An option that was ignored is rejected.'
+        except current "$tests/test_tasks.py" '/^def test_the_limit_of_a_result/,/^$/s/JobFailed/NoResult/' 'A large result is no failure.'
+        outdated "$tests/test_gather.py" the_rest_is_cancelled_before_a_retry_where_version_0_8_did_that
+        outdated "$tests/test_handlers.py" a_returned_generator_gets_one_warning a_factory_may_run_again_with_new_objects
+        outdated "$tests/test_jobs.py" failures
+        outdated "$tests/test_signatures.py" an_enum_that_arrives_as_a_plain_value_gets_one_warning
+        outdated "$tests/test_tasks.py" a_scheduled_run_succeeds_although_its_result_is_not_json \
+                another_user_declares_a_schedule_that_differs_only_in_its_result a_result_that_cannot_be_stored_fails_only_a_job_that_asks_for_it
+        outdated tests/clients/workers/test_variants.py ids_that_several_tasks_share_get_one_warning a_cpu_quota_below_the_default_gets_a_warning
+}
+
+outdated() { # FILE CASE...
+        local name
+
+        for name in "${@:2}"; do
+                except current "$1" "s/^def test_$name(/def left_out_$name(/" "The case $name expects what an upgrade step changes."
+        done
 }
 
 # Applies the changelog's upgrade steps for the Node library.

@@ -4,16 +4,14 @@
 import functools
 import json
 import os
-import sys
 from collections.abc import AsyncIterator, Callable, Container, Coroutine, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import Any, NamedTuple, Protocol, overload
 
 from . import _batch
 from ._base import threads
 from ._base.codec import Codec
-from ._base.errors import PermanentFailure, Retry, Snooze
+from ._base.errors import PermanentFailure, Retry, Snooze, sole_error
 from ._base.log import log
 from ._base.values import (
     SUMMARY_HEADER,
@@ -25,10 +23,10 @@ from ._base.values import (
 from ._batch import STARTER, Batch
 from ._dead import DeadJob, OnDead
 from ._jobs import event_loop, hooks, orm
-from ._jobs.generators import checked
+from ._jobs.generators import check_handler, checked
 from ._jobs.job import Backoff, Job, Policy, UnknownTask, current_job
 from ._jobs.messages import Capturing, NewJob, message_of
-from ._jobs.names import Definition, definition_of, is_repeated, is_same
+from ._jobs.names import Definition, check_script, definition_of, is_repeated, name_of
 from ._jobs.soft_timeout import limited
 from ._outbox import sending
 from ._outbox.dsn import Dsn
@@ -56,15 +54,6 @@ class Decorator(Protocol):
     def __call__[**P, R](self, function: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, R]: ...
     @overload
     def __call__[**P, R](self, function: Callable[P, R], /) -> Task[P, R]: ...
-
-
-def name_of(function: Callable[..., Any]) -> str:
-    """A script's tasks get the names that they have when a worker imports it."""
-    module = function.__module__
-    if module == "__main__":
-        main = sys.modules[module]
-        module = main.__spec__.name if main.__spec__ else Path(getattr(main, "__file__", module)).stem
-    return f"{module}.{function.__qualname__}"
 
 
 class Registered(NamedTuple):
@@ -190,7 +179,7 @@ class App:
         """A decorator that makes a plain or an async function a task.
 
         With `cron` or `every`, workers declare a schedule for it; see `Queue.schedule`.
-        A generator function cannot be a task. Its body would not run, so its jobs become dead letters.
+        A generator function cannot be a task, because its body would not run.
 
         Args:
             name: The name that is stored in the jobs. The default is MODULE.FUNCTION, so set it before you move the
@@ -217,10 +206,12 @@ class App:
         topic = self._default_queue if queue is None else queue
 
         def register(function: Callable[..., Any]) -> Task[..., Any]:
+            check_handler(function)
             options = {"keep_result": keep_result, "priority": priority, "expires": expires}
             task: Task[..., Any] = Task(self, function, name or name_of(function), topic, policy, options)
             if (other := self.tasks.get(task.name)) and name_of(other.function) != name_of(function):
                 raise ValueError(f"The task name {task.name!r} is already used by {name_of(other.function)}")
+            task._wrong_name = None if name else check_script(function)
             self._claim_name(task, bool(timing))
             if on_dead is not None:
                 self._on_dead.set(task.name, on_dead)
@@ -241,14 +232,10 @@ class App:
         old = self._definitions.get(task.name) if task.name in self.tasks else None
         if old and is_repeated(old.definition, new.definition):
             new.identities.extend(old.identities)
-        elif old and is_same(old.definition.function, task.function, ignores_objects=True):
-            new.identities.extend(old.identities)
-            log.warning("Task %s is defined again with other objects, which all of its jobs now use", task.name)
         elif old:
             if old.is_scheduled:
                 raise ValueError(f"The task name {task.name!r} is already used by a scheduled function. {OWN_NAME}")
             self._replaced.update(old.identities)
-            log.warning("Two functions have the task name %s, and only the later can be sent. %s", task.name, OWN_NAME)
         self._definitions[task.name] = new
 
     def on_dead[F: Callable[[DeadJob], object]](self, callback: F) -> F:
@@ -376,7 +363,10 @@ class App:
     def _limits_for(self, served: Container[str]) -> dict[str, Limits]:
         for name, limits in self._limits.items():
             if limits and name not in served and name not in self._known_queues():
-                log.warning("This worker ignores the limits of queue %s, because no task uses that queue", name)
+                raise ValueError(
+                    f"Queue {name} has limits, but no task uses it. Correct its name, or pass the limits of a plain "
+                    "queue to drmq.Queue"
+                )
         return self._limits
 
     def _in_outbox[R](self, sent: SentTask[R], jobs: list[NewJob], ids: list[str]) -> list[SentTask[R]]:
@@ -387,6 +377,7 @@ class App:
                 sent,
                 id=f"id:{id if job.id is None else job.id}",
                 _is_id_chosen=job.id is not None,
+                _reuses_id=job.replace or job.until_finished,
                 _was_in_outbox=not Capturing.gateway,
                 _has_row=None if Capturing.gateway else functools.partial(sending.has_row, self._outbox, id),
                 _replaces=job.id if job.replace else None,
@@ -467,10 +458,11 @@ class App:
             task, error = None, None
             try:
                 orm.close_broken()
+                orm.lend_backends()
                 task = self._prepare(name, job)
-                job._keep(checked(self._call(task, job), task.function), task._result.pack)
+                job._keep(checked(self._call(task, job)), task._result.pack)
             except BaseException as raised:
-                error = raised
+                error = sole_error(raised)
                 if task:
                     task._parameters.explain(error)
                 raise
@@ -480,6 +472,7 @@ class App:
                         event_loop.finish(after(job, error), job)
                     except Exception:
                         log.exception("An after_job hook failed for job %s", job)
+                orm.keep_backends()
                 event_loop.end(job)
 
     def _call(self, task: Task[..., Any], job: Job) -> object:

@@ -5,7 +5,6 @@ import contextlib
 import copy
 import itertools
 import json
-import math
 import time
 import uuid
 from collections.abc import Callable, Container, Iterable, Iterator
@@ -96,13 +95,18 @@ class Batch[R]:
         return self
 
     def wait(self, timeout: Duration | None = None) -> Batch[R]:
-        """Returns when all jobs have ended, also if some have failed. Raises ResultTimeout or GatewayError."""
+        """Returns when all jobs have ended, also if some have failed. Raises ResultTimeout or GatewayError.
+
+        In a job whose worker serves this queue, it raises PermanentFailure instead of waiting.
+        """
         deadline = deadline_of(timeout)
         while self.state not in ("succeeded", "failed"):
             wait = max(0, min(POLL_SECONDS, deadline - time.monotonic()))
             try:
-                path = f"{self._path}?wait_ms={math.ceil(wait * 1000)}"
+                path = f"{self._path}?wait_ms={self.queue._wait_ms(wait)}"
                 self._update(self.queue._gateway.retry("GET", path, seconds=wait, wait=wait))
+                if self.state not in ("succeeded", "failed") and time.monotonic() < deadline:
+                    self.queue._check_wait(f"batch {self.id}")
             except GatewayError as error:
                 if not error.retriable or time.monotonic() >= deadline:
                     raise

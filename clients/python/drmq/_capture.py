@@ -15,14 +15,15 @@ from urllib.parse import parse_qsl, unquote
 from ._app import App
 from ._backlog import Backlog, Entry
 from ._base import threads
-from ._base.errors import Error, GatewayError, JobFailed, JobNotFound, PermanentFailure, Snooze
+from ._base.errors import Error, GatewayError, JobFailed, JobNotFound, PermanentFailure, Snooze, sole_error
 from ._base.reason import headline
 from ._base.values import KEEP_HEADER, encode
 from ._batch import Batch
 from ._jobs import event_loop
+from ._jobs.generators import checked
 from ._jobs.job import Job, TaskJob, current
 from ._jobs.messages import Capturing
-from ._queue import Queue
+from ._queue import Queue, value_of
 from ._task import Task
 
 
@@ -142,9 +143,9 @@ class Capture:
         try:
             try:
                 app._run(job)
-            except Exception, asyncio.CancelledError:
+            except (Exception, asyncio.CancelledError) as raised:
                 if not job.cancelled:
-                    raise
+                    raise sole_error(raised)  # noqa: B904
         except Snooze:
             entry.snoozes += 1
             self._backlog.waiting.append(entry)
@@ -243,17 +244,26 @@ class Capture:
         values, named = task._arguments(job.data, len(batch))
 
         def finish(result: object) -> object:
-            job._keep(result, task._result.pack)
+            job._keep(checked(result), task._result.pack)
             self._record_follow_ups(job)
-            return task._result.unpack(json.loads(json.loads(job._result)["value"])) if job._result else result
+            return result
+
+        def stored(result: object) -> object:
+            if not job._result:
+                return result
+            return task._result.unpack(value_of({"state": "done"} | json.loads(job._result), f"Task {task.name}"))
 
         async def finish_async(awaitable: Any) -> object:
             with running(task, job):
-                return finish(await awaitable)
+                result = finish(await awaitable)
+            return stored(result)
 
         with running(task, job):
             result = task.function(*batch, *values, **named)
-            return finish_async(result) if inspect.isawaitable(result) else finish(result)
+            if inspect.isawaitable(result):
+                return finish_async(result)
+            finish(result)
+        return stored(result)
 
 
 class CapturingJob(TaskJob):
@@ -269,8 +279,8 @@ def running(task: Task[..., Any], job: Job) -> Iterator[None]:
     token = current.set(job)
     try:
         yield
-    except Exception as error:
-        task._parameters.explain(error)
+    except Exception as raised:
+        task._parameters.explain(error := sole_error(raised))
         is_final = isinstance(error, PermanentFailure) or (job.is_last_attempt and not isinstance(error, Snooze))
         if is_final and Capturing.gateway:
             Capturing.gateway.record("on_dead", "", task.app._on_dead.messages_for(job, error))

@@ -246,7 +246,8 @@ def main(fd: int, board_fd: int, index: int, times_fd: int) -> None:
             app = load(target)
             if app._dsn:
                 app._dsn.check()
-            gateway, *source = app._source(queues)
+            gateway, *source = served = app._source(queues)
+            ChildJob._serves = served.serves
             app._process_hooks.start()
         except BaseException as error:
             parent.send("error", "".join(traceback.format_exception(error)).rstrip())

@@ -73,13 +73,12 @@ def prune_schedules(target: str) -> int:
 
 
 def main() -> int:
-    cpus = os.process_cpu_count() or 1
     parser = argparse.ArgumentParser(
         "drmq-tasks", description="Run the tasks of a drmq.App in supervised processes.", epilog=EPILOG
     )
     option = parser.add_argument
     option("app", metavar="MODULE[:NAME]", help="the module that has the app and imports its tasks, or drmq.django")
-    option("--processes", metavar="N", type=count, help="the number of children (default: one per CPU)")
+    option("--processes", metavar="N", type=count, help="the number of children (default: one per available CPU)")
     option(
         "--concurrency",
         metavar="N",
@@ -119,7 +118,7 @@ def main() -> int:
         supervisor = (Supervisor if given.concurrency == 1 else SharingSupervisor)(
             given.app,
             [name.strip() for name in given.queues.split(",") if name.strip()],
-            given.processes or cpus,
+            given.processes or math.ceil(min(os.process_cpu_count() or 1, cpu_quota())),
             given.max_jobs,
             given.max_memory,
             given.lease,
@@ -141,7 +140,4 @@ def main() -> int:
         return _outbox_command.run(given.app, "forward", [], health=health)
     log_to_stderr()
     health.log_port()
-    if not given.processes and (quota := cpu_quota()) <= cpus - 1:
-        text = "Starting %d processes, one for each CPU, although the CPU quota is %g. Choose a number with --processes"
-        log.warning(text, cpus, quota)
     return supervisor.run(health, given.log_jobs, _outbox_command.supervise_forwarder)

@@ -81,7 +81,7 @@ class OnDead:
         by_task = {name: self.template(name) for name in (*tasks, *self._by_task, *names, STARTER) if name}
         return Callbacks(by_task, self.template(None) if loads_tasks else None, loads_tasks)
 
-    def messages_for(self, job: Job, error: Exception) -> list[Message]:
+    def messages_for(self, job: Job, error: BaseException) -> list[Message]:
         """For a Capture: returns the callback, if there is one, of a job that has finally failed."""
         self.load()
         if not (template := self.template(job.task)):

@@ -113,36 +113,36 @@ def blaming(path: str) -> Iterator[None]:
 
 
 class Typed:
-    """The codec for one parameter or result. Without a model in the annotation, it neither converts nor validates."""
+    """The codec for one parameter or result. It converts and validates only if that has a model or an enum."""
 
     def __init__(self, codec: Codec, hint: Any = Any, name: str = RESULT) -> None:
         self.codec, self.hint, self._name = codec, hint, name
         classes = list(classes_in(hint, ()))
-        self.is_plain = not any(map(self._is_model, classes))
-        for cls in classes if self.is_plain else ():
-            self._check_enum(cls)
+        self._has_model = any(map(self._is_model, classes))
+        self.is_plain = not self._has_model and not any(is_subclass(cls, enum.Enum) and len(cls) for cls in classes)
+        self._keeps_dicts = self._has_model and codec.convert_dicts is False
         self._fields_of: dict[type, dict[str, Any]] = {}
         self.converted: set[str] = set()  # the names of the classes that it has made from plain dicts
 
     def pack(self, value: object) -> object:
         if self.is_plain:
             return self.codec.pack(value)
-        if self.codec.convert_dicts is False:
+        if self._keeps_dicts:
             with contextlib.suppress(TypeError):  # it has a model
                 return self.codec.pack(value)
         packed = self._pack(value, self.hint, self._name)
-        if self.codec.convert_dicts is False and not has_tagged_model(packed) and packed != []:
+        if self._keeps_dicts and not has_tagged_model(packed) and packed != []:
             return self.codec.pack(value)  # this fails, because the value would arrive as something else
         self.unpack(packed)  # the sender learns of what the receiver would reject
         return packed
 
     def unpack(self, value: Any) -> Any:
-        if self.is_plain or (self.codec.convert_dicts is False and not has_tagged_model(value)):
+        if self.is_plain or (self._keeps_dicts and not has_tagged_model(value)):
             return self.codec.unpack(value)
         try:
             return self._unpack(value, self.hint, self._name)
         except InvalidValue as error:
-            if not has_tagged_model(value):
+            if self._has_model and not has_tagged_model(value):
                 error.args = (f"{error}. {KEEP_DICTS}",)
             raise
 
@@ -155,14 +155,6 @@ class Typed:
     def _is_model(self, cls: Any) -> bool:
         is_model = isinstance(cls, type) and (dataclasses.is_dataclass(cls) or is_pydantic(cls))
         return is_model and not self.codec.knows(cls)
-
-    def _check_enum(self, cls: Any) -> None:
-        """An enum that is neither text nor a number cannot be sent at all, which the sender's error explains."""
-        is_unknown = is_subclass(cls, enum.Enum) and not self.codec.knows(cls) and cls not in self.codec.plain_enums
-        if is_unknown and (base := next((base for base in (str, int, float) if issubclass(cls, base)), None)):
-            self.codec.plain_enums.add(cls)
-            text = "The enum %s in %s arrives as a plain %s, despite its annotation. Add it with App.register_type"
-            log.warning(text, cls.__name__, self._name if self._name == RESULT else repr(self._name), base.__name__)
 
     def _fields(self, cls: Any) -> dict[str, Any]:
         if cls not in self._fields_of:
@@ -234,6 +226,8 @@ class Typed:
         with blaming(path):
             if cls in FROM_TEXT and isinstance(value, str):
                 return FROM_TEXT[cls](value)
+            if value is None and is_subclass(cls, enum.Enum):
+                return next((member for member in cls if member.value is None), None)
             if is_subclass(cls, enum.Enum) or (cls is frozendict and isinstance(value, dict)):
                 return cls(value)
             if cls is typing.Literal:

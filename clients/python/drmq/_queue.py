@@ -22,9 +22,17 @@ from urllib.parse import quote
 
 from . import _monitor
 from ._base import threads, tracing, values
-from ._base.errors import Error, GatewayError, JobExpired, JobFailed, JobNotFound, NoResult, ResultTimeout
+from ._base.errors import (
+    Error,
+    GatewayError,
+    JobExpired,
+    JobFailed,
+    JobNotFound,
+    NoResult,
+    PermanentFailure,
+    ResultTimeout,
+)
 from ._base.gateway import POLL_SECONDS, Gateway
-from ._base.log import log
 from ._base.values import (
     UNSTORED,
     Duration,
@@ -36,7 +44,7 @@ from ._base.values import (
     encode,
     milliseconds,
 )
-from ._jobs.job import Backoff, Job, Policy
+from ._jobs.job import Backoff, Job, Policy, Process, current
 from ._jobs.messages import BATCH_JOBS, Capturing, NewJob, batches, message_of, warn_of_replaced_task
 from ._worker.source import Source
 from ._worker.worker import Handler, Worker
@@ -161,7 +169,10 @@ class SentJob:
     _replaces: Id | None = field(default=None, repr=False, compare=False, kw_only=True)  # its id, if it has replace
 
     def result(self, timeout: Duration | None = None) -> Any:
-        """Waits for the handler's return value. Raises JobFailed, NoResult, ResultTimeout or GatewayError."""
+        """Waits for the handler's return value. Raises JobFailed, NoResult, ResultTimeout or GatewayError.
+
+        In a job whose worker serves this queue, it raises PermanentFailure instead of waiting.
+        """
         deadline, found = deadline_of(timeout), list[str]()
         while not (result := self._poll(found, deadline, POLL_SECONDS)):
             pass
@@ -176,7 +187,7 @@ class SentJob:
 
     def status(self) -> JobStatus:
         """Returns the job's state and progress, without waiting for it."""
-        reply = self.queue._request("GET", self._path_of(SentJob._position(self, self.queue._seconds)))
+        reply = self.queue._request("GET", self._path_of(self._position(self.queue._seconds)))
         has_error = reply.get("error") is not None and reply["state"] in ("pending", "dead")
         return JobStatus(
             reply.get("status") or reply["state"],
@@ -249,7 +260,7 @@ class SentJob:
             if not found:
                 found.append(self._result_path(max(0, min(wait, deadline - time.monotonic()))))
             wait = max(0, min(wait, deadline - time.monotonic()))
-            path = f"{found[0]}?wait_ms={math.ceil(wait * 1000)}"
+            path = f"{found[0]}?wait_ms={self.queue._wait_ms(wait)}"
             reply = self.queue._gateway.retry("GET", path, seconds=wait, wait=wait)
             if reply["state"] in ("gone", "cancelled") and self._replaces is not None:
                 with contextlib.suppress(JobNotFound):  # the cluster forgets in time where a replaced position leads
@@ -265,6 +276,7 @@ class SentJob:
             return (value_of(reply, name),)
         if time.monotonic() >= deadline:
             raise ResultTimeout(f"{name} has not ended in time")
+        self.queue._check_wait(f"job {self.id}")
         return None
 
 
@@ -335,7 +347,7 @@ class Queue:
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
         test = os.environ.get(TEST_URL)
         self._exempt_in = test if test and self._own_gateway.is_local() and not is_importing() else None
-        self._is_exempt = self._has_warned = False
+        self._is_exempt = False
         self._path = f"/topics/{quote(name, safe='')}"
         self._seconds = milliseconds("timeout", timeout) / 1000
         self._created_on: Gateway | None = None
@@ -460,9 +472,11 @@ class Queue:
 
     def _check_follows(self, url: str | None) -> None:
         """Chained jobs and callbacks are sent by the cluster of the job or the batch that they follow."""
-        if url and url != self._gateway.url and not self._has_warned:
-            self._has_warned = True
-            log.warning("Chained jobs and callbacks ignore the url of queue %s, and stay in their cluster", self.name)
+        if url and url != self._gateway.url:
+            raise ValueError(
+                f"Queue {self.name} has another url, but chained jobs and callbacks stay in their cluster. Give it "
+                "the same url, or chain a task that sends the job"
+            )
 
     def job(self, id: Id) -> SentJob:
         """Returns the job with this `SentJob.id`, or with the id that it is sent with. It makes no request."""
@@ -579,6 +593,23 @@ class Queue:
             timeout=timeout,
             stop_timeout=stop_timeout,
         ).run()
+
+    def _waiting_job(self) -> Job | None:
+        """Returns the caller's job if its worker serves this queue."""
+        job = current.get() or Process.job
+        is_own = job and not job._is_finished and job._serves and job._serves(self._gateway.url, self.group, self.name)
+        return job if is_own else None
+
+    def _wait_ms(self, seconds: float) -> int:
+        return 0 if self._waiting_job() else math.ceil(seconds * 1000)
+
+    def _check_wait(self, what: str) -> None:
+        """If all of a worker's jobs waited, none could end. A retry would send the awaited jobs again."""
+        if self._waiting_job():
+            raise PermanentFailure(
+                f"A job cannot wait for {what} of queue {self.name}, because its own worker serves that queue. "
+                "Continue the work with chain, or with chain_batch and a callback"
+            )
 
     def _cancel(self, positions: list[str]) -> int:
         """Returns how many of the jobs this group had not finished."""

@@ -3,7 +3,7 @@
 
 import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
@@ -21,6 +21,18 @@ OUTBOX_POLL_SECONDS = 0.05
 IN_OUTBOX = "It is still in the outbox, or its transaction has not committed"
 
 
+@contextlib.contextmanager
+def unless_unknown() -> Iterator[None]:
+    """Ends a look-up if there is no such job, or if the user may only send."""
+    try:
+        yield
+    except JobNotFound:
+        pass
+    except GatewayError as error:
+        if error.status != 403:
+            raise
+
+
 @dataclass(frozen=True)
 class SentTask[R](SentJob):
     """A sent job whose result has the type that the task returns."""
@@ -30,8 +42,10 @@ class SentTask[R](SentJob):
     _was_in_outbox: bool = field(default=False, repr=False, compare=False)
     _has_row: Callable[[], bool | None] | None = field(default=None, repr=False, compare=False)
     _is_id_chosen: bool = field(default=False, repr=False, compare=False)  # so an earlier job may have it
+    _reuses_id: bool = field(default=False, repr=False, compare=False)  # it has replace or until_finished
     _commit: sending.Commit | None = field(default=None, repr=False, compare=False)  # in a transaction of Django
     _bare_id: str | None = field(default=None, repr=False, compare=False)  # as stored without ids_per_task
+    _rival_id: str | None = field(default=None, repr=False, compare=False)  # if the position may be meant as an id
 
     def _check_commit(self) -> None:
         """Raises an error in place of a wait that would never end."""
@@ -91,7 +105,13 @@ class SentTask[R](SentJob):
         if not self._has_row or not self._is_id_chosen or is_position(self.id) or is_same:
             return info
         # It may be an earlier job with the same id. A row is deleted only after its job is stored.
-        if self._has_row():
+        has_row = self._has_row()
+        if has_row is None and (self._reuses_id or info.state in ("cancelled", "expired")):
+            raise Error(
+                f"Cannot read the outbox, so job {self.id} cannot be told from an earlier one with the same id. The "
+                "App's outbox needs SELECT on drmq_outbox"
+            )
+        if has_row:
             raise JobNotFound(f"Job {self.id} of queue {self.queue.name} has not been forwarded")
         return super()._info(seconds)
 
@@ -103,25 +123,45 @@ class SentTask[R](SentJob):
                 raise
             if time.monotonic() >= deadline:
                 raise ResultTimeout(f"{error}. {IN_OUTBOX}") from None
+        self.queue._check_wait(f"job {self.id}")
         threads.pause(min(wait, OUTBOX_POLL_SECONDS))
+        return None
+
+    def info(self) -> JobInfo:
+        """Returns the job's state, attempts, error, times and worker. Raises JobNotFound or GatewayError."""
+        self._check_rival(self.queue._seconds)
+        self._check_task((info := super().info()).task)
+        return info
+
+    def _stored_task(self, seconds: float) -> str | None:
+        """Returns the task of the job in the queue, or None if it cannot be found out."""
+        with unless_unknown():
+            info = self._info(seconds)
+            return info.task or (None if info.attempts_known else self._with_last_run(info).task)
         return None
 
     def _other_task(self, seconds: float) -> str | None:
         """Returns the job's task if that is known to be another one."""
-        try:
-            task = self._info(seconds).task if self._task else None
-        except JobNotFound:
-            return None
-        except GatewayError as error:
-            if error.status != 403:  # the user may only send
-                raise
-            return None
+        task = self._task and self._stored_task(seconds)
         return None if task == self._task else task
 
+    def _check_task(self, task: str | None) -> None:
+        if task and self._task and task != self._task:
+            raise NoResult(f"Job {self.id} of queue {self.queue.name} belongs to task {task}, not to {self._task}")
+
+    def _check_rival(self, seconds: float) -> None:
+        with unless_unknown():
+            rival = SentJob(self.queue, self._rival_id)._info(seconds) if self._rival_id else None
+            if rival and rival.task in (None, self._task) and self.id not in (rival.job, rival.first_job):
+                raise Error(
+                    f"{self.id} is a position in queue {self.queue.name}, but also the id of job {rival.job}. "
+                    f"For that job, pass {self._rival_id!r}. For the position, use Queue.job"
+                )
+
     def _position(self, seconds: float) -> str:
+        self._check_rival(seconds)
         job = self if is_position(self.id) else replace(self, id=self._info(seconds).job)
-        if other := job._other_task(seconds):
-            raise NoResult(f"Job {self.id} of queue {self.queue.name} belongs to task {other}, not to {self._task}")
+        self._check_task(job._other_task(seconds))
         return job.id
 
     def result(self, timeout: Duration | None = None) -> R:

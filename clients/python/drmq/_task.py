@@ -14,7 +14,7 @@ from typing import Any, Concatenate, cast
 
 from . import _batch
 from ._base import threads, tracing
-from ._base.errors import GatewayError, PermanentFailure
+from ._base.errors import GatewayError
 from ._base.log import log
 from ._base.values import (
     KEEP_MS_MAX,
@@ -63,6 +63,7 @@ class Task[**P, R]:
         self._bound: tuple[tuple[Any, ...], dict[str, Any]] = (), {}
         self._shared: list[Parameters] = []
         self._identity = object()  # which its copies share
+        self._wrong_name: str | None = None  # why no worker would find it
 
     def __repr__(self) -> str:
         return f"<Task {self.name}>"
@@ -214,20 +215,21 @@ class Task[**P, R]:
     def bind[T, **Q](  # type: ignore[misc]
         self: Callable[Concatenate[Batch[T], Q], object], /, *args: Q.args, **kwargs: Q.kwargs
     ) -> Task[[Batch[T]], R]:
-        """Returns a callback for a batch, which gets these arguments after the batch."""
+        """Returns a callback for a batch, which gets these arguments after the batch and any earlier ones."""
         task = copy.copy(cast(Task[..., R], self))
-        if task._bound[0] or task._bound[1].keys() - kwargs.keys():
-            log.warning("bind() ignores the arguments that were bound to task %s before", task.name)
-        task._bound = args, kwargs
+        task._bound = task._bound[0] + args, task._bound[1] | kwargs
         return task
 
     def job(self, id: Id) -> SentTask[R]:
-        """Returns the job with this `SentTask.id`, or with the id that it is sent with. It makes no request."""
-        job, bare = self.app.queue(self.queue).job(id), None
-        if job.id != id and self.app._ids_per_task:
-            job, bare = job.queue.job(f"id:{self._stored_id(id)}"), job.id
-        task = None if is_position(job.id) else self.name
-        return SentTask(job.queue, job.id, False, self._result, task, _bare_id=bare)
+        """Returns the job with this `SentTask.id`, or with the id that it is sent with. It makes no request.
+
+        If that is the job of another task, its methods raise NoResult.
+        """
+        job, stored = self.app.queue(self.queue).job(id), f"id:{self._stored_id(id)}"
+        sent: SentTask[R] = SentTask(job.queue, job.id, False, self._result, self.name)
+        if job.id == id:
+            return replace(sent, _rival_id=stored) if is_position(job.id) else sent
+        return replace(sent, id=stored, _bare_id=job.id if self.app._ids_per_task else None)
 
     def schedule(
         self,
@@ -243,22 +245,16 @@ class Task[**P, R]:
         self._reject_connection()
         given: dict[str, Any] = self._options if expires is None else self._options | {"expires": expires}
         if ignored := [option for option, value in given.items() if value and option not in SCHEDULE_OPTIONS]:
-            log.warning("Schedule %s ignores these options of task %s: %s", name, self.name, ", ".join(ignored))
+            raise ValueError(
+                f"Schedule {name} cannot have these options of task {self.name}: {', '.join(ignored)}. Use every or "
+                "cron for its times, and no_overlap to run one job at a time"
+            )
         options = {option: given[option] for option in SCHEDULE_OPTIONS & given.keys()}
         times = {"cron": cron, "zone": zone, "every": every, "no_overlap": no_overlap}
         self._follow_commit(self._declare, name, self._data(args, {}), options | times)
 
     def _declare(self, name: str, data: dict[str, Any], options: dict[str, Any]) -> None:
-        declare = functools.partial(Queue.schedule, self.app.queue(self.queue), name, data, **options)
-        try:
-            declare()
-        except GatewayError as error:
-            if error.status != 403 or not (options.get("keep_result") or options.get("headers")):
-                raise
-            # Another user may have declared the same schedule with version 0.7, which left these out.
-            declare(keep_result=None, headers=None)
-            text = "Schedule %s gets the keep_result and headers of task %s only when its owner declares it. %s"
-            log.warning(text, name, self.name, error)
+        Queue.schedule(self.app.queue(self.queue), name, data, **options)
 
     def _stored_id(self, id: Id | None) -> str | None:
         if id is None:
@@ -278,6 +274,8 @@ class Task[**P, R]:
     def _data(self, args: Sequence[Any], kwargs: dict[str, Any], before: Sequence[None] = ()) -> dict[str, Any]:
         if self._identity in self.app._replaced:
             raise ValueError(f"Cannot send task {self.name}, because another function has taken its name. {OWN_NAME}")
+        if self._wrong_name:
+            raise ValueError(f"Cannot send task {self.name}, because {self._wrong_name}")
         args, kwargs = [*args, *self._bound[0]], kwargs | self._bound[1]
         self._check_arguments([*before, *args], kwargs)
         if Capturing.gateway:
@@ -301,7 +299,7 @@ class Task[**P, R]:
         try:
             return self._parameters.unpack(data.get("args", []), data.get("kwargs", {}), first)
         except InvalidValue as error:
-            raise PermanentFailure(f"Invalid argument {error}") from None
+            raise TypeError(f"Invalid argument {error}") from None  # a worker with other code may accept it
 
     def _listed[T](self, items: Iterable[T]) -> Iterable[T]:
         if isinstance(items, str | bytes | dict | frozendict):
@@ -340,7 +338,7 @@ class Task[**P, R]:
         queue, options = self.app.queue(self.queue), self._send_options()
         new = [NewJob(data, **options) for data in jobs]
         ids, statements = sending.prepare(queue, self.name, new, id)
-        return self.app._in_outbox(replace(self.job("0:0"), _task=self.name), new, ids), statements
+        return self.app._in_outbox(self.job("id:"), new, ids), statements
 
     def _call_hook(self, hook: Callable[[], object]) -> object:
         return hook()
@@ -402,8 +400,7 @@ class Task[**P, R]:
                     fields[role] = message_of(callback, False, group, trace) | {"topic": task.queue}
                 elif task is not None:
                     raise TypeError(f"{role} must be a task, not {task!r}")
-            mark = {} if keep is None else {"keep": True}  # see Job._keep
-            messages = (encode(message_of(NewJob(data | mark, **options), trace=trace)) for data in self._each(items))
+            messages = (encode(message_of(NewJob(data, **options), trace=trace)) for data in self._each(items))
             if is_inline:
                 return f'{{"jobs":[{",".join(messages)}],{encode(fields)[1:]}'
             return _batch.upload(self.app.queue(self.queue), messages, fields)

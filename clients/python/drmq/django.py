@@ -3,6 +3,7 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import functools
 import hashlib
 import importlib
@@ -23,12 +24,13 @@ from typing import Any
 
 from . import _app
 from ._base import threads
-from ._base.errors import GatewayError, JobNotFound, PermanentFailure, Snooze
+from ._base.errors import GatewayError, JobNotFound, NoResult, Snooze, sole_error
 from ._base.log import log
 from ._base.values import decode_result, decode_text, encode, limits_of
 from ._batch import STARTER
 from ._jobs import event_loop
-from ._jobs.job import Job, Policy, UnknownTask, current_job
+from ._jobs.generators import checked
+from ._jobs.job import REASON_BYTES_MAX, Job, Policy, UnknownTask, current_job, encode_result
 from ._jobs.messages import Capturing, NewJob, message_of
 from ._jobs.soft_timeout import limited
 from ._outbox import sending
@@ -127,6 +129,16 @@ def snapshot(job: NewJob) -> NewJob:
 
 def no_row() -> bool:
     return False
+
+
+class ResultWithoutValue(base.TaskResult):  # type: ignore[misc, name-defined]
+    """The task has succeeded, but its value could not be stored. `_return_value` has the reason."""
+
+    __slots__ = ()
+
+    @property
+    def return_value(self) -> Any:
+        raise NoResult(f"Task {self.id} has succeeded, but has no result: {self._return_value}")
 
 
 class TransactionalQueue(Queue):
@@ -258,7 +270,8 @@ class DjangoApp(_app.App):
         for name in names:
             self.queue(name)._serve()
         queue, most = self.queue(names[0]), max(_app.ATTEMPTS, *attempts)
-        limits, callbacks = self._limits_for(names), self._on_dead.callbacks(loads_tasks=True)
+        limits = self._limits_for(names) if self._backend.queues else self._limits  # without QUEUES, any may be used
+        callbacks = self._on_dead.callbacks(loads_tasks=True)
         return Source(queue._gateway, queue.group, dict.fromkeys(names, most), limits, min(attempts), callbacks)
 
     def _find(self, name: str) -> Task[..., Any]:
@@ -321,10 +334,14 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         if outbox and not is_supported:
             yield message("E002", "The option outbox needs PostgreSQL or SQLite")
         if outbox is None and is_supported:
-            fix = 'Set "outbox": True, add "drmq" to INSTALLED_APPS, and migrate. To accept the risk, set "outbox": False'
+            fix = (
+                'Set "outbox": True, add "drmq" to INSTALLED_APPS, and migrate. To accept the risk, set "outbox": False'
+            )
             yield message("E003", f"The option outbox is not set. {loss}", fix)
         elif outbox is None and vendor != "unknown":  # the project has a database
-            yield message("W002", loss, 'The outbox needs PostgreSQL or SQLite. To accept the risk, set "outbox": False')
+            yield message(
+                "W002", loss, 'The outbox needs PostgreSQL or SQLite. To accept the risk, set "outbox": False'
+            )
         if outbox not in (None, True, False, "", "all"):
             yield message("E004", f"The option outbox must be True or False, not {outbox!r}")
         if atomic and self._database not in atomic and not self.options.get("database"):
@@ -413,23 +430,30 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                 value = event_loop.finish_handler(limited(task.acall, soft_ms)(*given, **kwargs), job)
             else:
                 value = limited(task.call, soft_ms)(*given, **kwargs)
-            try:
-                return self._succeed(result, normalize_json(value), len(job._message["value"]) <= ARGUMENT_BYTES_MAX)
-            except Exception as error:  # a further attempt would repeat a task that has finished
-                raise PermanentFailure(f"The task has finished, but its result cannot be stored: {error!r}") from error
-        except Snooze:  # the task has neither finished nor failed
-            raise
-        except BaseException as error:
+            return self._succeed(result, checked(value), len(job._message["value"]) <= ARGUMENT_BYTES_MAX)
+        except BaseException as raised:
+            if isinstance(error := sole_error(raised), Snooze):  # the task has neither finished nor failed
+                raise
             assign(result, status=Status.FAILED, finished_at=timezone.now(), errors=[task_error(error)])
             signals.task_finished.send_robust(type(self), task_result=result)
             raise
 
     def _succeed(self, result: Any, value: object, is_small: bool) -> dict[str, Any]:
+        """If the value cannot be stored, the record has the reason in its place."""
+        try:
+            value, problem = normalize_json(value), ""
+        except Exception as error:
+            problem = f"The result is not JSON: {error}"
         assign(result, status=Status.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
         signals.task_finished.send_robust(type(self), task_result=result)
-        names = ["enqueued_at", "started_at", "last_attempted_at", "finished_at", "worker_ids", "_return_value"]
+        names = ["enqueued_at", "started_at", "last_attempted_at", "finished_at", "worker_ids"]
         names += ["args", "kwargs"] * is_small
-        return {"task": result.task.module_path} | {name: getattr(result, name) for name in names}
+        record = {"task": result.task.module_path} | {name: getattr(result, name) for name in names}
+        complete = record | {"_return_value": value}
+        if self._keep is None or not (problem := problem or encode_result(complete, self.app._codec.pack)[1]):
+            return complete
+        log.warning("Task %s has succeeded, but its return_value will raise an error. %s", result.id, problem)
+        return record | {"unstored": problem[:REASON_BYTES_MAX]}
 
     def get_result(self, result_id: str) -> Any:
         """Returns the TaskResult with this id, without waiting for the task."""
@@ -480,6 +504,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         task = find(path).using(queue_name=queue, backend=self.alias)
         result = self._result(task, id, record.pop("args", []), record.pop("kwargs", {}))
         assign(result, **{name: value for name, value in record.items() if hasattr(result, name)})
+        if "unstored" in record:
+            fields = {field.name: getattr(result, field.name) for field in dataclasses.fields(result) if field.init}
+            assign(result := ResultWithoutValue(**fields), _return_value=record["unstored"])
         return result
 
     def _in_outbox(self, id: str) -> Any:

@@ -50,9 +50,10 @@ async def order(how: str) -> list[str]:
         raise ValueError
     elif how == "last" or (how != "report" and attempt == 1):
         tasks.update(charge=asyncio.create_task(asyncio.Event().wait()), pool=asyncio.create_task(serve_pool()))
+        tasks["background"] = asyncio.gather(asyncio.Event().wait())
         error = drmq.PermanentFailure() if how == "permanent" else ValueError()
         await asyncio.gather(check(error), tasks["charge"], tasks["earlier"])
-    return sorted(name for name, task in tasks.items() if task.cancelled())
+    return sorted(name for name, task in tasks.items() if task.done())
 
 
 async def handle(job: drmq.Job) -> Any:
@@ -60,22 +61,10 @@ async def handle(job: drmq.Job) -> Any:
 
 
 @pytest.mark.parametrize(
-    ("worker", "variables", "cancels"),
-    [
-        ("serial", "DJANGO", True),
-        ("serial", "DJANGO HOOK", True),
-        ("thread", "DJANGO", True),
-        ("lambda", "", True),
-        ("lambda", "DJANGO", True),
-        ("serial", "", False),
-        ("concurrent", "", False),
-        ("concurrent", "DJANGO", False),
-        ("coroutine", "", False),
-    ],
+    ("worker", "variables"),
+    [(worker, "") for worker in WORKERS] + [("serial", "DJANGO HOOK"), ("concurrent", "DJANGO"), ("lambda", "DJANGO")],
 )
-def test_the_rest_is_cancelled_before_a_retry_where_version_0_8_did_that(
-    start: Any, monkeypatch: pytest.MonkeyPatch, worker: str, variables: str, cancels: bool
-) -> None:
+def test_only_the_rest_is_cancelled(start: Any, monkeypatch: pytest.MonkeyPatch, worker: str, variables: str) -> None:
     def run(how: str) -> Any:
         return order.options(keep_result="1h").send(how).result(WAIT)
 
@@ -83,8 +72,8 @@ def test_the_rest_is_cancelled_before_a_retry_where_version_0_8_did_that(
         monkeypatch.setenv(name, "1")
     start(*WORKERS[worker])
     run("begin")
-    assert run("retry") == ["charge"] * cancels
+    assert run("retry") == ["charge"]
     for how in "permanent", "last":
         with pytest.raises(drmq.JobFailed):
             run(how)
-        assert run("report") == []
+        assert run("report") == ["charge"]

@@ -2,10 +2,12 @@
 """Handlers and tasks with unusual definitions: generators, repeated names and colliding parameters."""
 
 import asyncio
+import contextlib
 import functools
 import importlib
 import os
 import runpy
+import subprocess
 import sys
 import types
 from collections.abc import AsyncIterator, Iterator
@@ -47,9 +49,19 @@ def awaitable(_: object) -> Any:
     yield
 
 
-IDLE: list[Any] = [functools.wraps(plain)(lambda value: plain(value)), functools.partial(asynchronous)]
-WORKING: list[Any] = [
+async def forgetting(value: object) -> object:
+    return returning(value)
+
+
+IDLE: list[Any] = [
+    functools.wraps(plain)(lambda value: plain(value)),
+    lambda value: plain(value),
+    contextlib.contextmanager(plain),
     returning,
+    forgetting,
+    functools.partial(asynchronous),
+]
+WORKING: list[Any] = [
     exhausted,
     exhausted_async,
     awaitable,
@@ -58,7 +70,7 @@ WORKING: list[Any] = [
 ]
 
 
-@pytest.mark.parametrize("function", [plain, asynchronous, IDLE[0]])
+@pytest.mark.parametrize("function", IDLE[:-1])
 def test_a_generator_task_fails(drmq_capture: Capture, function: Any) -> None:
     drmq.App("tasks").task(function).send(1)
     with pytest.raises(drmq.PermanentFailure, match="has not run"):
@@ -71,19 +83,13 @@ def test_a_task_may_return_a_generator(drmq_capture: Capture, function: Any) -> 
     assert len(drmq_capture.run()) == 1
 
 
-def test_a_returned_generator_gets_one_warning(drmq_capture: Capture, caplog: pytest.LogCaptureFixture) -> None:
-    def rows() -> Iterator[int]:
-        yield 1
-
-    drmq.App("tasks").task(lambda _: rows()).send_many([1, 2])
-    assert len(drmq_capture.run()) == 2 and caplog.text.count("has not run") == 1
-
-
 @pytest.mark.usefixtures("drmq_node")
 def test_a_generator_handler_fails() -> None:
     for function in plain, asynchronous:
         with pytest.raises(TypeError, match="generator function"):
             drmq.Queue("q").worker(function)
+        with pytest.raises(TypeError, match="generator function"):
+            drmq.App("tasks").task(function)
     for n, handler in enumerate([*IDLE, *WORKING]):
         job = (queue := drmq.Queue(f"q{n}")).send(1)
         with queue.worker(handler):
@@ -93,6 +99,10 @@ def test_a_generator_handler_fails() -> None:
 
 def greeter(word: str) -> Any:
     return lambda: word
+
+
+def holding(words: list[str]) -> Any:
+    return lambda: words[0]
 
 
 def wrapping(function: Any) -> Any:
@@ -109,14 +119,12 @@ def hiding(function: Any) -> Any:
         (greeter("a"), greeter("b")),
         (wrapping(greeter("a")), wrapping(greeter("b"))),
         (lambda: "a", lambda: "b"),
+        (holding(["a"]), holding(["b"])),
         (hiding(lambda: "a"), hiding(lambda: "b")),
     ],
 )
-def test_a_job_never_runs_another_function(
-    drmq_capture: Capture, caplog: pytest.LogCaptureFixture, functions: Any
-) -> None:
+def test_a_job_never_runs_another_function(drmq_capture: Capture, functions: Any) -> None:
     first, second = map(drmq.App("tasks").task, functions)
-    assert "Two functions have the task name" in caplog.text
     with pytest.raises(ValueError, match="another function has taken its name"):
         first.options(delay=1).send()
     second.send()
@@ -127,19 +135,57 @@ def test_a_job_never_runs_another_function(
         scheduled(functions[1])
 
 
-def test_a_factory_may_run_again_with_new_objects(drmq_capture: Capture, caplog: pytest.LogCaptureFixture) -> None:
-    app = drmq.App("tasks", name="shop")
+def test_a_script_in_a_package_cannot_send_a_task_by_its_default_name(tmp_path: Path) -> None:
+    def run(*arguments: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([sys.executable, *arguments], cwd=tmp_path, capture_output=True, text=True, timeout=WAIT)
 
-    class Site:
-        def __init__(self) -> None:
-            self.tasks: list[Any] = [app.task(self.deliver), app.task(every="1h")(lambda: bool(self))]
+    (tmp_path / "store").mkdir()
+    (tmp_path / "store/tasks.py").write_text("""if True:
+        import drmq.testing
+        def work(): pass
+        with drmq.testing.Capture() as capture:
+            for name in "named", None:
+                drmq.App("shop").task(name=name)(work).send()
+                print(capture.jobs[-1].task)
+    """)
+    assert run("store/tasks.py").stdout == "named\ntasks.work\n"
+    (tmp_path / "store/__init__.py").touch()
+    assert run("-m", "store.tasks").stdout == "named\nstore.tasks.work\n"
+    done = run("store/tasks.py")
+    assert done.stdout == "named\n" and "python -m store.tasks, or name" in done.stderr
 
-        def deliver(self) -> None:
-            pass
 
-    for task in Site().tasks + Site().tasks:
-        task.send()
-    assert len(drmq_capture.run()) == 4 and "defined again with other objects" in caplog.text
+@pytest.mark.parametrize(
+    ("errors", "state"),
+    [
+        ([drmq.PermanentFailure()], "dead"),
+        ([drmq.PermanentFailure(), drmq.PermanentFailure()], "dead"),
+        ([drmq.Snooze("1h"), drmq.Snooze(0)], "delayed"),
+        ([drmq.PermanentFailure(), OSError()], "retrying"),
+    ],
+)
+@pytest.mark.usefixtures("drmq_node")
+def test_a_group_counts_as_its_only_exception(errors: list[Exception], state: str) -> None:
+    async def fail(error: Exception) -> None:
+        raise error
+
+    async def handler(*_: object) -> None:
+        async with asyncio.TaskGroup(), asyncio.TaskGroup() as group:
+            for error in errors:
+                group.create_task(fail(error))
+
+    app, queue, seen = drmq.App("shop"), drmq.Queue("plain"), list[object]()
+    app.after_job(lambda job, error: seen.append(type(error)))
+    jobs = [app.task(backoff="1h")(handler).send(), queue.send(1)]
+    with app.worker(), queue.worker(handler, backoff="1h"):
+        until(lambda: [job.status().state for job in jobs] == [state] * 2)
+    assert seen == [ExceptionGroup if state == "retrying" else type(errors[0])]
+
+
+def test_a_second_bind_adds_arguments(drmq_capture: Capture) -> None:
+    task: Any = drmq.App("shop").task(lambda *args, **kwargs: None)
+    task.bind(1, a=1, b=1).bind(2, b=2).send(0)
+    assert (drmq_capture.jobs[0].args, drmq_capture.jobs[0].kwargs) == ([0, 1, 2], {"a": 1, "b": 2})
 
 
 def test_a_task_may_be_defined_again(
@@ -153,7 +199,7 @@ def test_a_task_may_be_defined_again(
     tasks = [(module := importlib.import_module("again")).work]
     file.write_text("\n" + source.format(22))
     tasks += [importlib.reload(module).work, runpy.run_path(str(file), run_name="again")["work"]]
-    tasks += [app.task(greeter("same")), app.task(greeter("same"))]
+    tasks += [app.task(same := greeter("same")), app.task(same)]
     del sys.modules["again"]
     for task in tasks:
         task.send()

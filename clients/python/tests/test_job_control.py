@@ -89,19 +89,21 @@ def test_a_result_is_found_after_the_cluster_has_forgotten_the_replaced_position
             assert first.result(WAIT) == "last"
 
 
-def test_a_limit_holds_for_one_queue_until_it_is_0(drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_limit_holds_for_one_queue_until_it_is_0(drmq_node: TemporaryNode) -> None:
     app = drmq.App("tasks")
     mail, other = (app.task(name=name, queue=name, keep_result="1h")(lambda: 1) for name in ("mail", "other"))
-    for name in "mail", "misspelled":
-        app.queue(name, rate="1/h")
+    app.queue("mail", rate="1/h")
     first, second = mail.send(), mail.send()
     with app.worker():
         for job in first, other.send(), other.send():
             job.result(WAIT)
-    assert second.status().state == "ready" and "ignores the limits of queue misspelled" in caplog.text
+    assert second.status().state == "ready"
     app.queue("mail", rate=0)
     with app.worker():
         second.result(WAIT)
+    app.queue("misspelled", rate="1/h")
+    with pytest.raises(ValueError, match="Queue misspelled has limits, but no task uses it"):
+        app.worker().run()
 
 
 def test_replacing_another_task_logs_a_warning(drmq_node: TemporaryNode, caplog: pytest.LogCaptureFixture) -> None:

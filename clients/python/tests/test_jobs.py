@@ -150,7 +150,7 @@ def test_failures(queue: drmq.Queue) -> None:
     with queue.worker(handler, attempts=3):
         assert queue.send("once", keep_result=60).result(WAIT) == 2
         for data, text in errors.items():
-            with pytest.raises(drmq.JobFailed, match=text):
+            with pytest.raises(drmq.NoResult if data in ("set", "large") else drmq.JobFailed, match=text):
                 queue.send(data, keep_result=60).result(WAIT)
         with pytest.raises(drmq.JobFailed, match="The job is not JSON"):
             queue.job("0:0").result(WAIT)

@@ -21,7 +21,7 @@ import pytest
 import drmq
 from drmq._base.reason import describe
 from drmq.testing import Capture, TemporaryNode
-from support import WAIT
+from support import WAIT, until
 
 if TYPE_CHECKING:
     from fractions import Fraction
@@ -180,6 +180,31 @@ def test_the_tasks_of_django_are_recorded(tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=True, timeout=WAIT)
 
 
+def test_a_django_task_succeeds_without_a_result_that_cannot_be_stored(
+    drmq_node: TemporaryNode, tmp_path: Path
+) -> None:
+    (tmp_path / "reports.py").write_text("""if True:
+        from django.tasks import task
+        @task
+        def export(n): return [object(), "x" * 300_000][n]
+    """)
+    script = """if True:
+        import django.conf, pytest
+        django.conf.settings.configure(TASKS={"default": {"BACKEND": "drmq.django.Backend"}})
+        django.setup()
+        import drmq.django, reports, time
+        with drmq.django.app().worker():
+            for n, text in enumerate(["not JSON", "the limit is"]):
+                result = reports.export.enqueue(n)
+                while not (result := reports.export.get_result(result.id)).is_finished:
+                    time.sleep(0.05)
+                assert result.status == "SUCCESSFUL" and result.args == [n]
+                with pytest.raises(drmq.NoResult, match=text):
+                    result.return_value
+    """
+    subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=True, timeout=WAIT)
+
+
 def test_what_would_fail_in_production_fails_at_once(drmq_capture: Capture) -> None:
     wrong: Any = "1"
     secret = Customer(fullName="Anna", since=NOON, password=pydantic.SecretStr("x"))
@@ -192,15 +217,21 @@ def test_what_would_fail_in_production_fails_at_once(drmq_capture: Capture) -> N
         "start_at needs a time zone": lambda: anything.options(start_at=datetime(2030, 1, 1)).send(1),
         "expires needs a time zone": lambda: anything.options(expires=datetime(2030, 1, 1)).send(1),
         "later than start_at": lambda: anything.options(start_at=NOON, expires=NOON).send(1),
+        "delay must be between": lambda: anything.options(delay=float("nan")).send(1),
+        "expires must be between": lambda: anything.options(expires=float("inf")).send(1),
+        "one of the units": lambda: anything.options(delay="").send(1),
+        "Out of range float": lambda: anything.send([float("nan")]),
+        "key 1 of a dict": lambda: drmq.Queue("q").send([{"a": {1: "b"}}]),
+        "options of task .*: id, delay": lambda: anything.options(id=1, delay=1).schedule("s", 1, every="1h"),
         "either delay or start_at": lambda: anything.options(start_at=NOON, delay=1).send(1),
     }
     for text, call in errors.items():
-        with pytest.raises((TypeError, ValueError, drmq.PermanentFailure), match=text):
+        with pytest.raises((TypeError, ValueError, drmq.NoResult), match=text):
             call()  # type: ignore[no-untyped-call, unused-ignore]
     assert drmq_capture.jobs == []
 
 
-def test_any_json_gives_a_model_or_fails_for_good() -> None:
+def test_any_json_gives_a_model_or_fails() -> None:
     rng = random.Random(1)
     words = ["items", "count", "customer", "parent", "by_shelf", "color", "price", "value", "name", "fullName", "size"]
 
@@ -214,7 +245,7 @@ def test_any_json_gives_a_model_or_fails_for_good() -> None:
     for _ in range(1000):
         try:
             assert all(isinstance(order, Order) for order in ship._arguments({"args": [[some(3)]]})[0][0])
-        except drmq.PermanentFailure as error:
+        except TypeError as error:
             assert str(error).startswith("Invalid argument orders[0]")
 
 
@@ -286,8 +317,9 @@ def test_workers_rebuild_models_and_store_causes(drmq_node: TemporaryNode) -> No
         assert list(label.batch([Item(2)]).results()) == [Item(2)]
         assert plain({"count": 1, "price": "2.5", "color": "red"}).result(WAIT) == Item(1, Decimal("2.5"))
         assert plain({"$type": "drmq.model", "name": "os.system", "value": {"count": 1}}).result(WAIT) == Item(1)
-        with pytest.raises(drmq.JobFailed, match="Invalid argument item: Item has no field 'cuont'"):
-            plain({"cuont": 1}).result(WAIT)
+        for job, text in (plain({"count": 1, "gift": 1}), "Item has no field 'gift'"), (plain({}), "missing 1"):
+            until(lambda: job.status().state == "retrying")  # noqa: B023
+            assert text in str(job.status().error)
         frame = r"  at broken \(\S*test_models.py:\d+\)"
         text = rf"failed: drmq.PermanentFailure: no number\n{frame}\nCaused by: ValueError: .*'x'\n{frame}$"
         with pytest.raises(drmq.JobFailed, match=text):

@@ -95,21 +95,26 @@ class Size(enum.IntEnum):
     LARGE = 3
 
 
+@pytest.mark.parametrize("convert_dicts", [None, False])
 @pytest.mark.parametrize("is_registered", [False, True])
-def test_an_enum_that_arrives_as_a_plain_value_gets_one_warning(
-    drmq_capture: Capture, caplog: pytest.LogCaptureFixture, is_registered: bool
+def test_an_annotated_enum_arrives_as_that_enum(
+    drmq_capture: Capture, is_registered: bool, convert_dicts: bool | None
 ) -> None:
-    def paint(colour: Colour, sizes: list[Size] | None = None) -> object:
-        return [type(one) for one in (colour, *(sizes or ()))]
+    def paint(colour: Colour, sizes: list[Size] | None = None) -> Colour:
+        seen.append([type(one) for one in (colour, *(sizes or ()))])
+        return colour
 
-    app = drmq.App("tasks")
+    app, seen = drmq.App("tasks", convert_dicts=convert_dicts), list[object]()
     if is_registered:
         app.register_type("colour", Colour, lambda colour: colour.value, Colour)
         app.register_type("size", Size, int, Size)
-    for name in "first", "second":
-        assert app.task(name=name)(paint)(Colour.RED, [Size.LARGE]) == ([Colour, Size] if is_registered else [str, int])
-    warned = [text.split()[2] for text in caplog.messages if "register_type" in text]
-    assert warned == ([] if is_registered else ["Colour", "Size"])
+    task: Any = app.task(name="paint", keep_result="1h")(paint)
+    assert task(Colour.RED, [Size.LARGE]) is task("red", [3]) is Colour.RED and task(None) is None
+    assert seen == [[Colour, Size], [Colour, Size], [type(None)]]
+    with pytest.raises(TypeError, match=r"colour: 'blue' is not a valid Colour$"):
+        task.send("blue")
+    with pytest.raises(TypeError, match="Invalid argument colour"):
+        task._arguments({"args": ["blue"]})
 
 
 def test_unquoted_annotations_may_name_later_or_missing_classes(drmq_capture: Capture) -> None:

@@ -6,7 +6,7 @@ import json
 import socket
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
@@ -113,20 +113,18 @@ def test_a_schedule_runs_a_task(app: drmq.App) -> None:
         until(lambda: seen == [date(2026, 1, 2)])
 
 
-def test_a_scheduled_run_succeeds_although_its_result_is_not_json(app: drmq.App) -> None:
+def test_a_run_succeeds_although_its_result_is_not_json(app: drmq.App) -> None:
     task = app.task(name="daily", keep_result="1h")(lambda: object())
     task.schedule("s", every="100d")
     ctl("schedules run s")
     with app.worker():
         with pytest.raises(drmq.NoResult, match="not JSON"):
             task.job("0:0").result(WAIT)
-        with pytest.raises(drmq.JobFailed, match="not JSON"):
+        with pytest.raises(drmq.NoResult, match=r"has succeeded.*not JSON"):
             task.send().result(WAIT)
 
 
-def test_another_user_declares_a_schedule_that_differs_only_in_its_result(
-    drmq_node: TemporaryNode, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_only_its_owner_changes_a_schedule(drmq_node: TemporaryNode, monkeypatch: pytest.MonkeyPatch) -> None:
     def declare(user: str, keep: str | None, argument: int = 1) -> bool:
         app = drmq.App("tasks", url=drmq_node.url, token=tokens[user])
         app.task(name="daily", keep_result=keep)(lambda _: None).schedule("s", argument, every="100d")
@@ -139,8 +137,9 @@ def test_another_user_declares_a_schedule_that_differs_only_in_its_result(
         ctl(f"users add {user} --no-password")
         ctl(f"acl allow {user} read,write --topic tasks")
         tokens[user] = ctl(f"tokens create {user}").strip()
-    assert not declare("owner", None) and not declare("other", "1h")
-    assert "only when its owner declares it" in caplog.text
+    assert not declare("owner", None)
+    with pytest.raises(drmq.GatewayError, match="belongs to owner"):
+        declare("other", "1h")
     assert declare("owner", "1h") and declare("other", None)
     for keep in None, "1h":
         with pytest.raises(drmq.GatewayError, match="belongs to owner"):
@@ -306,7 +305,7 @@ def test_the_limit_of_a_result_counts_its_own_bytes(app: drmq.App) -> None:
     quotes = app.task(name="quotes", keep_result="1h")(lambda n: '"' * n)
     with app.worker():
         assert [len(job.result(WAIT)) for job in quotes.send_many([99_999] * 3)] == [99_999] * 3
-        with pytest.raises(drmq.JobFailed, match="has 200002 bytes"):
+        with pytest.raises(drmq.NoResult, match="has 200002 bytes"):
             quotes.send(100_000).result(WAIT)
 
 
@@ -451,7 +450,7 @@ def test_an_id_can_be_a_number_or_a_uuid(drmq_node: TemporaryNode, ids_per_task:
         for id in 0, 77, uuid4():
             sent = echo.options(id=id).send(id)
             assert echo.job(id).result(WAIT) == echo.job(str(id)).result(WAIT) == id
-            assert echo.options(id=str(id)).send(1).duplicate and chain.job(sent.id).result(WAIT) == id
+            assert echo.options(id=str(id)).send(1).duplicate and echo.job(sent.id).result(WAIT) == id
             assert echo.batch([1], id=id).id == echo.batch([1], id=str(id)).id
             assert drmq.Queue("plain").send(1, id=id).id == drmq.Queue("plain").job(id).info().job
         chain.send().result(WAIT)
@@ -485,7 +484,7 @@ def test_own_id_is_the_id_that_was_sent(drmq_node: TemporaryNode, ids_per_task: 
     assert seen == ["poll:7"] * 4 and [job.own_id for job in app.queue("shop").failed()] == ["poll:7"]
 
 
-def test_a_result_that_cannot_be_stored_fails_only_a_job_that_asks_for_it(app: drmq.App) -> None:
+def test_a_result_that_cannot_be_stored_fails_no_job(app: drmq.App) -> None:
     task = app.task(name="task")(lambda n: [object(), "x" * 300_000, 2][n])
     with app.worker():
         alone, batch = task.send(0), task.batch(range(3)).wait(WAIT)
@@ -494,7 +493,76 @@ def test_a_result_that_cannot_be_stored_fails_only_a_job_that_asks_for_it(app: d
         assert (batch.state, [type(x) for x in batch.outcomes()]) == ("succeeded", [drmq.NoResult] * 2 + [int])
         with pytest.raises(drmq.NoResult, match="has succeeded, but has no result: The result is not JSON"):
             list(batch.results())
-        assert task.options(keep_result="1h").batch(range(3)).wait(WAIT).failed == 2
+        assert task.options(keep_result="1h").batch(range(3)).wait(WAIT).failed == 0
+
+
+def test_a_job_whose_result_is_too_large_still_chains(app: drmq.App) -> None:
+    seen = list[int]()
+    after = app.task(name="after")(lambda: seen.append(1))
+
+    @app.task(keep_result="1h")
+    def export() -> str:
+        after.chain()
+        return "x" * 300_000
+
+    with app.worker():
+        with pytest.raises(drmq.NoResult, match="has succeeded, but has no result: The result has 300002 bytes"):
+            (job := export.send()).result(WAIT)
+        until(lambda: seen)
+    assert job.status().state == "done" and not app.queue("tasks").failed()
+
+
+@pytest.mark.usefixtures("drmq_node")
+def test_without_a_readable_outbox_no_earlier_job_is_taken_for_a_row() -> None:
+    app = drmq.App("shop", outbox="host=/nonexistent")
+    task = app.task(name="t")(lambda: 1).options(id=1, replace=True)
+    task.send()
+    [row], _ = task._rows([{"task": "t", "args": []}])
+    with pytest.raises(drmq.Error, match="cannot be told from an earlier one"):
+        row.cancel()
+
+
+def test_a_position_gives_no_job_of_another_task(app: drmq.App) -> None:
+    def check() -> None:
+        other = export.job(sent.id)
+        for call in other.status, other.info, other.cancel, lambda: other.result(WAIT), other.result_async:
+            with pytest.raises(drmq.NoResult, match="belongs to task payslip"):
+                asyncio.run(value) if asyncio.iscoroutine(value := call()) else None  # type: ignore[no-untyped-call, unused-ignore]
+
+    export, payslip = (app.task(name=name, keep_result="1h")(lambda: 7) for name in ("export", "payslip"))
+    sent = payslip.send()
+    check()
+    with app.worker():
+        assert payslip.job(sent.id).result(WAIT) == 7
+    check()
+    export.options(id=sent.id).send()
+    with pytest.raises(drmq.Error, match=r"also the id of job 0:1. For that job, pass 'id:export:0:0'"):
+        export.job(sent.id).cancel()
+    assert export.job("id:export:0:0").cancel()
+
+
+def test_a_job_cannot_wait_for_its_own_worker(app: drmq.App) -> None:
+    price = app.task(name="price", keep_result="1h")(lambda n=0: 5)
+    far = app.task(name="far", queue="far", keep_result="1h")(lambda: 6)
+
+    def look() -> object:
+        with pytest.raises(drmq.ResultTimeout):
+            (job := price.send()).result(0)
+        return job.status().state != "done", price.job(done.id).result(), far.send().result(WAIT)
+
+    waits: dict[str, Callable[[], object]] = {
+        "result": lambda: price.send().result(),
+        "async": lambda: price.send().result_async(WAIT),
+        "batch": lambda: list(price.batch([1]).results()),
+        "thread": lambda: drmq.call_async(price.batch([1]).wait),
+    }
+    invoice = app.task(name="invoice", keep_result="1h")(lambda how: waits.get(how, look)())
+    with app.worker("tasks"), app.worker("far"):
+        (done := price.send()).result(WAIT)
+        for how in waits:
+            with pytest.raises(drmq.JobFailed, match=r"PermanentFailure: A job cannot wait.*chain_batch"):
+                invoice.send(how).result(WAIT)
+        assert invoice.send("look").result(WAIT) == [True, 5, 6]
 
 
 @dataclass

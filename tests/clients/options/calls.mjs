@@ -8,7 +8,7 @@ async function call(name, queue, { url, ...given }, isCaptured) {
   const options = Object.fromEntries(Object.entries(given).map(([option, value]) =>
     [option.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), typeof value === "number" && value > 1e12 ? new Date(value) : value]));
   const [app, plain] = [new App("tasks"), new Queue(queue, { url })];
-  const [other, task] = [app.declare("other", { queue: "others" }), new App("tasks", { url }).declare("task", { queue }).options(options)];
+  const [other, task] = [app.declare("other", { queue: "others" }), new App("tasks", { url, idsPerTask: false }).declare("task", { queue }).options(options)];
   const inJob = async (handler) => {
     const [parent, stop] = [app.task("parent", { queue: `parent-${queue}`, attempts: 1, keepResult: "1h" }, handler), new AbortController()];
     if (isCaptured) return parent.call();

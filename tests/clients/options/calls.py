@@ -16,7 +16,7 @@ def call(name, queue, options, is_captured):
         if isinstance(options.get(option), int):
             options[option] = datetime.fromtimestamp(options[option] / 1000, timezone.utc)
     url = options.pop("url", None)
-    app, own = drmq.App("tasks"), drmq.App("tasks", url=url)
+    app, own = drmq.App("tasks"), drmq.App("tasks", url=url, ids_per_task=False)
     plain, other = drmq.Queue(queue, url=url), app.task(name="other", queue="others")(lambda n: None)
     task = own.task(name="task", queue=queue)(lambda n=0, m=0: None).options(**options)
 

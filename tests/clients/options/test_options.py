@@ -39,23 +39,23 @@ OPTIONS = {
     "url": (None, None),  # that of the queue or the App differs from that of the job or the batch before it
 }
 
-# y: honored, w: a warning, e: an error, b: it is the batch's id, -: does not apply. A pair is for Python and Node.
+# y: honored, e: an error, b: it is the batch's id, -: does not apply. A pair is for Python and Node.
 TABLE = """
                  id  until_finished replace key delay start_at expires expires_at priority keep_result headers url
 queue.send       y   y              y       y   y     y        y       y          y        y           y       -
 queue.send_many  y   y              y       y   y     y        y       y          y        y           y       -
 queue.schedule   e   e              e       y   e     e        y       e          y        y           y       -
-job.chain        y   e              y       y   y     y        y       y          y        y           y       we
+job.chain        y   e              y       y   y     y        y       y          y        y           y       e
 send             y   y              y       y   y     y        y       y          y        y           y       -
 send_async       y   y              y       y   y     y        y       y          y        y           y       -
 send_many        ey  ey             ey      y   y     y        y       y          y        y           y       -
 bind             y   y              y       y   y     y        y       y          y        y           y       -
-schedule         w   w              w       y   w     w        y       e          y        y           y       -
-chain            y   e              y       y   y     y        y       y          y        y           y       we
+schedule         e   e              e       y   e     e        y       e          y        y           y       -
+chain            y   e              y       y   y     y        y       y          y        y           y       e
 batch            eb  e              e       y   y     y        y       y          y        y           y       -
-chain_batch      e   e              e       y   y     y        y       y          y        y           y       we
-then             e   e              e       y   y     y        y       y          y        y           y       w
-on_failure       e   e              e       y   y     y        y       y          y        y           y       w
+chain_batch      e   e              e       y   y     y        y       y          y        y           y       e
+then             e   e              e       y   y     y        y       y          y        y           y       e
+on_failure       e   e              e       y   y     y        y       y          y        y           y       e
 """
 COLUMNS, *ROWS = (line.split() for line in TABLE.strip().splitlines())
 CELLS = [(call, *cell) for call, *cells in ROWS for cell in zip(COLUMNS, cells, strict=True) if cell[1] != "-"]
@@ -94,10 +94,10 @@ def test_a_call(server, library, name, option, cell):
     captured = reply if option == "url" else call(name, queue.name, options, True)
     for one in reply, captured:
         assert ("error" in one) == (expected == "e"), one
-        assert expected == "e" or len(one["warnings"]) == (expected == "w"), one
-        if expected in "ew":
+        assert not one["warnings"], one
+        if expected == "e":
             words = option.removesuffix("_at").replace("until_finished", "until").split() + ["id"] * ("id" in options)
-            assert any(word in str(one.get("error") or one["warnings"]).lower() for word in words), one
+            assert any(word in one["error"].lower() for word in words), one
     if expected not in "yb":
         return
     assert expected == "b" or shows(captured["captured"][0])

@@ -328,14 +328,14 @@ def test_as_process_1_python_reaps_and_node_warns(idle):
 @needs_namespaces
 @pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="It needs two CPUs")
 @pytest.mark.parametrize("variant", LANGUAGES)
-@pytest.mark.parametrize("files, options, warnings", [
+@pytest.mark.parametrize("files, options, count", [
     ("echo 100000 100000 >cpu.max", [], 1),
     ("mkdir cpu; echo 50000 >cpu/cpu.cfs_quota_us; echo 100000 >cpu/cpu.cfs_period_us", [], 1),
-    ("echo 100000 100000 >cpu.max", ["--processes=2"], 0),
-    ("echo 200000 100000 >cpu.max", [], 0),
-    ("echo max 100000 >cpu.max; mkdir cpu; echo -1 >cpu/cpu.cfs_quota_us; echo 100000 >cpu/cpu.cfs_period_us", [], 0),
+    ("echo 100000 100000 >cpu.max", ["--processes=2"], 2),
+    ("echo 200000 100000 >cpu.max", [], 2),
+    ("echo max 100000 >cpu.max; mkdir cpu; echo -1 >cpu/cpu.cfs_quota_us; echo 100000 >cpu/cpu.cfs_period_us", [], 2),
 ], ids=["v2", "v1", "chosen", "enough", "unlimited"])
-def test_a_cpu_quota_below_the_default_gets_a_warning(idle, files, options, warnings):
+def test_the_default_of_processes_follows_the_cpu_quota(idle, files, options, count):
     """The worker has two CPUs. In its own namespace, a tmpfs takes the place of /sys/fs/cgroup."""
     if "cpu.max" not in files and not re.search("[:,]cpu[:,]", Path("/proc/self/cgroup").read_text()):
         pytest.skip("It needs version 1 of cgroups")
@@ -343,7 +343,5 @@ def test_a_cpu_quota_below_the_default_gets_a_warning(idle, files, options, warn
     cpus = ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))
     with idle.working(*options, wrapper=["taskset", "-c", cpus, *UNSHARE, "sh", "-c", script, "sh"]):
         idle.send("tenant").result(60)
-        if not idle.is_python and idle.logged("in 1 process"):
-            pytest.skip("This version of Node follows the quota")
-        assert len(idle.logged("--processes")) == warnings and not idle.logged("--init")
-        assert idle.logged("processes: 2" if idle.is_python else "in 2 processes")
+        assert not idle.logged("--processes") and not idle.logged("--init")
+        assert idle.logged(f"processes: {count}" if idle.is_python else f"in {count} process")

@@ -16,7 +16,6 @@ EXACT_INT_MAX = 2**53 - 1  # in JavaScript
 class Codec:
     def __init__(self, convert_dicts: bool | None = None) -> None:
         self.convert_dicts = convert_dicts  # see _models.py
-        self.plain_enums: set[type] = set()  # those that _models.py has warned of
         self._encoders: dict[type, tuple[str, Callable[[Any], object]]] = {}
         self._decoders: dict[str, Callable[[Any], object]] = {"object": dict, "bigint": int, MODEL: lambda x: x}
         self.register("datetime", datetime, datetime.isoformat, datetime.fromisoformat)

@@ -79,5 +79,20 @@ class Snooze(Error):
         self.after_ms = milliseconds("Snooze", after, 0, DELAY_MS_MAX)
 
 
+def leaves_of(error: BaseException) -> list[BaseException]:
+    if isinstance(error, BaseExceptionGroup):
+        return [leaf for one in error.exceptions for leaf in leaves_of(one)]
+    return [error]
+
+
+def sole_error(error: BaseException) -> BaseException:
+    """A group counts as its only exception, or as one of them if all are PermanentFailure or all are Snooze."""
+    leaves = leaves_of(error)
+    if len(leaves) == 1 or all(isinstance(leaf, PermanentFailure) for leaf in leaves):
+        return leaves[0]
+    snoozes = [leaf for leaf in leaves if isinstance(leaf, Snooze)]
+    return max(snoozes, key=lambda snooze: snooze.after_ms) if len(snoozes) == len(leaves) else error
+
+
 for kind in Error, *Error.__subclasses__(), *NoResult.__subclasses__():
     kind.__module__ = "drmq._errors"

@@ -21,13 +21,20 @@ def escape_controls(record: logging.LogRecord) -> bool:
 
 
 def log_to_stderr() -> None:
-    """Unless the app has its own handlers. Times are in UTC, because Django changes the zone of the children."""
+    """Writes this library's lines unless the app has handlers for them. It leaves the app's loggers as they are.
+
+    Times are in UTC, because Django changes the zone of the children.
+    """
+    log.disabled = False  # an app's dictConfig disables the loggers that exist already
+    if log.hasHandlers():
+        return
     pattern = "%(asctime)s.%(msecs)03dZ %(levelname)s drmq-tasks[%(process)d]: %(message)s"
     handler, formatter = logging.StreamHandler(), logging.Formatter(pattern, "%Y-%m-%d %H:%M:%S")
     formatter.converter = time.gmtime
     handler.setFormatter(formatter)
-    logging.basicConfig(level=logging.INFO, handlers=[handler])
-    log.disabled = False  # an app's dictConfig disables the loggers that exist already
+    handler.addFilter(lambda _: log.handlers == [handler] and not (log.propagate and logging.root.handlers))
+    log.addHandler(handler)
+    log.setLevel(log.level or logging.INFO)
 
 
 log = logging.getLogger("drmq")

@@ -176,10 +176,7 @@ def finish_handler(value: object, job: Job) -> Any:
     """Like `finish`, but a cancellation of the job reaches the coroutine."""
     if value is None or not inspect.isawaitable(value):
         return value
-    # Version 0.8 closed the loop after each of these attempts, and programs rely on that to end the rest of a gather.
-    if ("django.db" in sys.modules and not Process.loop) if job._is_task else not this_thread.borrowed:
-        value = gathered.cancel_before_retry(value, job)
-    return finish(job._await(value), job if job._async_task else None)
+    return finish(job._await(gathered.cancel_rest(value, job)), job if job._async_task else None)
 
 
 def end(job: Job) -> None:

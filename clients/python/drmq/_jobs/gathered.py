@@ -1,40 +1,47 @@
 # SPDX-License-Identifier: Apache-2.0
-"""If one coroutine of an `asyncio.gather` fails, the others continue. A failed attempt's must end before a retry.
+"""If one coroutine of an `asyncio.gather` fails, the others continue. They must end with the attempt.
 
 Other tasks are left alone, because they may serve a connection pool. asyncio has no public way to tell the two apart.
 """
 
 import asyncio
+import contextlib
 import inspect
 from collections.abc import Awaitable
+from contextvars import ContextVar
 from typing import Any
 
-from .._base.errors import PermanentFailure
 from .._base.log import log
-from .job import Job, current
 
 CANCEL_SECONDS = 5.0
 
+creator: ContextVar[object] = ContextVar("drmq_creator")  # the job, which the tasks that its handler creates inherit
+
 
 def is_abandoned(task: asyncio.Task[Any]) -> bool:
-    """Whether the current job has given the task to a gather for which nothing waits any more."""
-    for callback, context in getattr(task, "_callbacks", None) or ():
-        if getattr(callback, "__qualname__", "").startswith("gather.") and context.get(current) is current.get():
+    """Whether the task is part of a gather that has failed."""
+    for callback, _ in getattr(task, "_callbacks", None) or ():
+        if getattr(callback, "__qualname__", "").startswith("gather."):
             outer = inspect.getclosurevars(callback).nonlocals.get("outer")
-            if outer is not None and not outer._callbacks:
+            if outer is not None and outer.done():
                 return True
     return False
 
 
-async def cancel_before_retry(handler: Awaitable[Any], job: Job) -> Any:
-    earlier = asyncio.all_tasks()
+async def cancel_rest(handler: Awaitable[Any], job: object) -> Any:
+    token = creator.set(job)
     try:
         return await handler
-    except BaseException as error:
-        is_final = job.cancelled or job.is_last_attempt or isinstance(error, PermanentFailure | GeneratorExit)
-        if not is_final and (tasks := list(filter(is_abandoned, asyncio.all_tasks() - earlier))):
+    except GeneratorExit:  # its loop has been closed
+        raise
+    except BaseException:
+        own = (task for task in asyncio.all_tasks() if task.get_context().get(creator) is job)
+        if tasks := list(filter(is_abandoned, own)):
             for task in tasks:
                 task.cancel()
             if (await asyncio.wait(tasks, timeout=CANCEL_SECONDS))[1]:
                 log.warning("Job %s has failed, but a coroutine of its gather() ignores the cancellation", job)
         raise
+    finally:
+        with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
+            creator.reset(token)

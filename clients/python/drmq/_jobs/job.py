@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, NamedTuple, Protocol
 
 from .._base import tracing, values
-from .._base.errors import Error, PermanentFailure, Retry, Snooze
+from .._base.errors import Error, PermanentFailure, Retry, Snooze, sole_error
 from .._base.log import log
 from .._base.reason import describe, headline
 from .._base.signals import is_from_stop
@@ -25,7 +25,6 @@ from .._base.values import (
     DELAY_MS_MAX,
     KEEP_HEADER,
     KEEP_MS_MAX,
-    SCHEDULE_HEADER,
     UNSTORED,
     Duration,
     encode,
@@ -157,6 +156,7 @@ class Job:
     _stop_time = math.inf  # when it was asked to stop
     _extended_until: Callable[[], float] = float
     _url_of: Callable[[str], str] | None = None  # returns the gateway of its queue
+    _serves: Callable[[str, str, str], bool] | None = None  # see Source.serves
 
     def __init__(self, queue: str, message: dict[str, Any], serial: int = 0) -> None:
         """:meta private:"""
@@ -248,17 +248,10 @@ class Job:
         keep = self._message["headers"] and self.headers.get(KEEP_HEADER)
         if not keep or not re.fullmatch("[1-9][0-9]{0,18}", keep):
             return
-        try:
-            size = len((text := encode(pack(value))).encode())
-            problem = size > RESULT_BYTES_MAX and f"The result has {size} bytes, and the limit is {RESULT_BYTES_MAX}"
-        except Exception as error:
-            problem = f"The result is not JSON: {error}"
+        text, problem = encode_result(value, pack)
         if problem:
-            # A batch stores a result for each job. The field "keep" says that the sender has also asked for it.
-            # No sender waits for the result of a scheduled run.
-            has_keep = isinstance(self.data, dict) and self.data.get("keep") is True
-            if has_keep if BATCH_HEADER in self.headers else SCHEDULE_HEADER not in self.headers:
-                raise PermanentFailure(problem)  # the handler has finished, so it must not run again
+            if BATCH_HEADER not in self.headers:  # a batch stores results that nobody has asked for
+                log.warning("Job %s has succeeded, but result() will raise an error. %s", self, problem)
             text = encode({"$type": UNSTORED, "value": problem[:REASON_BYTES_MAX]})
         self._result = encode({"value": text, "keep_ms": min(int(keep), KEEP_MS_MAX)})
 
@@ -286,7 +279,7 @@ class Job:
             return RELEASE  # the broker ends a cancelled job when it is returned
         if error is None:
             return self._success()
-        if isinstance(error, Snooze):
+        if isinstance(error := sole_error(error), Snooze):
             log.info("Job %s is snoozed for %g s", self, error.after_ms / 1000)
             return Outcome("nack", f',"snooze":true,"delay_ms":{error.after_ms}', is_snoozed=True)
         is_deliberate = isinstance(error, Retry | PermanentFailure | UnknownTask)
@@ -328,6 +321,15 @@ class Job:
 
 class TaskJob(Job):
     _is_task = True
+
+
+def encode_result(value: object, pack: Callable[[object], object]) -> tuple[str, str]:
+    """Returns the value's JSON, and the reason if that cannot be stored."""
+    try:
+        size = len((text := encode(pack(value))).encode())
+    except Exception as error:
+        return "", f"The result is not JSON: {error}"
+    return text, f"The result has {size} bytes, and the limit is {RESULT_BYTES_MAX}" if size > RESULT_BYTES_MAX else ""
 
 
 def reason_json(text: str) -> str:

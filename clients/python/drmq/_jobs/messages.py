@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A job that is to be sent, and its message for the gateway. Queues and the outbox both use these."""
 
+import re
 import uuid
 from collections.abc import Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
@@ -23,6 +24,7 @@ from .._base.values import (
 
 BATCH_JOBS = 1000
 BATCH_BYTES = 1 << 20
+CONVERTED_KEY = re.compile(r'"(?:[-+.e0-9]+|true|false|null)":')  # only such data needs check_keys
 
 
 @dataclass(frozen=True)
@@ -61,10 +63,24 @@ class NewJob:
     max_wait: Duration | None = None
 
 
+def check_keys(value: object) -> None:
+    """JSON would turn other keys into strings. The arguments of a task have none by now."""
+    if isinstance(value, dict | frozendict):
+        for key in value:
+            if not isinstance(key, str):
+                raise TypeError(f"The key {key!r} of a dict would arrive as a string. Convert it, or send a task")
+        value = list(value.values())
+    if isinstance(value, list | tuple):
+        for item in value:
+            check_keys(item)
+
+
 def message_of(
     job: NewJob, needs_id: bool = False, group: str | None = None, trace: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
     message: dict[str, Any] = {"value": encode(job.data)}
+    if CONVERTED_KEY.search(message["value"]):
+        check_keys(job.data)
     if job.until_finished and (job.id is None or not needs_id):
         raise ValueError("until_finished needs an id, and cannot be used in chains and batches")
     if needs_id or job.id is not None:  # the brokers keep ids with this prefix apart, so that they evict no others
@@ -81,7 +97,7 @@ def message_of(
         message["key"] = as_text(job.key)
     if job.priority:
         message["priority"] = job.priority
-    if job.delay and (delay_ms := milliseconds("delay", job.delay)):
+    if job.delay is not None and (delay_ms := milliseconds("delay", job.delay)):
         message["delay_ms"] = delay_ms
     if job.start_at is not None:
         if job.delay is not None:

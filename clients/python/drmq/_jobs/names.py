@@ -1,16 +1,50 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Decides whether a second task with the same name is another function, or the first one defined again."""
+"""The names of tasks. A name has one function, except that a module which is loaded again keeps its tasks."""
 
 import inspect
 import os
+import sys
 import traceback
 from collections.abc import Callable
-from types import CodeType, FunctionType, MethodType
+from pathlib import Path
+from types import CodeType
 from typing import Any, NamedTuple
 
-DEPTH_MAX = 8  # of the functions in closures that are compared
-UNSET = object()
-PLAIN = str, bytes, int, float, type(None)
+SCRIPTS = "__main__", "__mp_main__"  # the second is its name in a child of multiprocessing
+
+
+def script_of(function: Callable[..., Any]) -> Path | None:
+    """Returns the function's file if Python was started with its path."""
+    main = sys.modules[function.__module__] if function.__module__ in SCRIPTS else None
+    file = getattr(main, "__file__", None) if main and not main.__spec__ else None
+    return Path(file) if file else None
+
+
+def name_of(function: Callable[..., Any]) -> str:
+    """A script's tasks get the names that they have when a worker imports it."""
+    module = function.__module__
+    if script := script_of(function):
+        module = script.stem
+    elif module in SCRIPTS and (spec := sys.modules[module].__spec__):
+        module = spec.name
+    return f"{module}.{function.__qualname__}"
+
+
+def check_script(function: Callable[..., Any]) -> str | None:
+    """Returns an error message if a worker would give the function another default name."""
+    if not (script := script_of(function)):
+        return None
+    folder, parts = script.absolute().parent, [script.stem]
+    while folder.name and (folder / "__init__.py").exists():
+        parts.insert(0, folder.name)
+        folder = folder.parent
+    if len(parts) == 1:
+        return None
+    module = ".".join(parts)
+    return (
+        f"a worker knows it as {module}.{function.__qualname__}. Start this script with python -m {module}, or name "
+        "the task with app.task(name=...)"
+    )
 
 
 class Definition(NamedTuple):
@@ -31,37 +65,4 @@ def is_repeated(old: Definition, new: Definition) -> bool:
     before, after = (getattr(inspect.unwrap(one.function), "__code__", None) for one in (old, new))
     if before is not after and before == after:  # the module was loaded again, and defines its tasks in a later call
         return True
-    return is_same(old.function, inspect.unwrap(new.function, stop=lambda one: is_same(old.function, one)))
-
-
-def captured(function: FunctionType) -> list[object]:
-    values = [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
-    for cell in function.__closure__ or ():
-        try:
-            values.append(cell.cell_contents)
-        except ValueError:  # a variable that is assigned later, such as the task itself
-            values.append(UNSET)
-    return values
-
-
-def is_same(old: object, new: object, depth: int = 0, ignores_objects: bool = False) -> bool:
-    """Two calls of a factory give the same function if it captures equal values.
-
-    With `ignores_objects`, only code and plain values count, because each call of an app's factory makes new objects.
-    """
-    if old is new or new is UNSET or depth > DEPTH_MAX:
-        return True
-    try:
-        if type(old) is FunctionType and type(new) is FunctionType:
-            pairs = zip(captured(old), captured(new), strict=True)
-            return old.__code__ is new.__code__ and all(is_same(*pair, depth + 1, ignores_objects) for pair in pairs)
-        if type(old) is type(new) and hasattr(old, "__wrapped__"):  # a task, or a function with a cache
-            inner = old.__wrapped__, new.__wrapped__  # type: ignore[attr-defined]
-            return is_same(*inner, depth + 1, ignores_objects)
-        if ignores_objects and type(old) is MethodType and type(new) is MethodType:
-            return is_same(old.__func__, new.__func__, depth + 1, ignores_objects)
-        if ignores_objects and not isinstance(old, PLAIN):
-            return True
-        return bool(old == new)
-    except Exception:  # some values, such as arrays, cannot be compared
-        return False
+    return old.function == new.function

@@ -2,7 +2,41 @@
 """If the application uses Django, a job gets working database connections, as a request does."""
 
 import sys
+import threading
+from collections.abc import Iterator
 from typing import Any
+
+HANDLERS = {"django.core.cache": "caches", "django.tasks": "task_backends"}
+
+
+class ThisThread(threading.local):
+    def __init__(self) -> None:
+        self.backends: dict[tuple[str, str], tuple[Any, Any]] = {}  # by module and alias, each with its storage
+
+
+this_thread = ThisThread()
+
+
+def handlers() -> Iterator[tuple[str, Any]]:
+    """Django keeps these back ends, with their connections, in a context variable, which may end with the job."""
+    for module, name in HANDLERS.items():
+        if (handler := getattr(sys.modules.get(module), name, None)) is not None and "settings" in vars(handler):
+            yield module, handler
+
+
+def lend_backends() -> None:
+    for module, handler in handlers():
+        for alias in handler:
+            storage, backend = this_thread.backends.get((module, alias), (None, None))
+            if storage is handler._connections and not hasattr(storage, alias):  # a test may have changed the settings
+                handler[alias] = backend
+
+
+def keep_backends() -> None:
+    for module, handler in handlers():
+        for alias in handler:
+            if (backend := getattr(handler._connections, alias, None)) is not None:
+                this_thread.backends[module, alias] = handler._connections, backend
 
 
 def open_connections() -> list[Any]:

@@ -210,5 +210,5 @@ def has_row(connect: Connector, id: str) -> bool | None:
         with contextlib.closing(Database(connect)) as database:
             return bool(database.query(f"SELECT 1 FROM drmq_outbox WHERE id = {database.literal(id)}"))
     except Exception as error:  # each driver has its own classes
-        log.warning("Cannot read the outbox, so an earlier job with the same id may be taken for this one: %r", error)
+        log.warning("Cannot read the outbox: %r", error)
         return None

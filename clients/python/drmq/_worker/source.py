@@ -20,6 +20,9 @@ class Source(NamedTuple):
     task_attempts: int | None = None  # the fewest that any of their tasks has; None: the jobs are not tasks
     callbacks: Callbacks | None = None  # for on_dead
 
+    def serves(self, url: str, group: str, queue: str) -> bool:
+        return queue in self.attempts and group == self.group and url == self.gateway.url
+
 
 class ScheduleOwner(Protocol):
     """What a worker needs of the schedules of its app."""

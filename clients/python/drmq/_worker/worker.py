@@ -16,7 +16,7 @@ from .._base.errors import Error
 from .._base.log import log
 from .._base.signals import join
 from .._base.values import Duration
-from .._jobs import event_loop, orm
+from .._jobs import event_loop, gathered, orm
 from .._jobs.generators import check_handler, checked
 from .._jobs.job import RELEASE, Job, Outcome, Policy, current
 from .keeper import RUNNING, Board
@@ -134,7 +134,7 @@ class Worker(LeaseHolder):
             slot[RUNNING] = job._serial
             job._policy = self._policy
             job._since = math.inf
-            job._url_of = self._url_of
+            job._url_of, job._serves = self._url_of, self._source.serves
             if self._loop and self._is_async:
                 self._loop.call_soon_threadsafe(self._start_task, job)
             else:
@@ -159,7 +159,7 @@ class Worker(LeaseHolder):
         with job._span(job.queue):
             orm.close_broken()
             value = event_loop.finish_handler(self._handler(job._begin()), job)  # a lambda may call an async function
-            job._keep(checked(value, self._handler))
+            job._keep(checked(value))
 
     def _run_jobs(self) -> None:
         event_loop.this_thread.borrowed = self._loop
@@ -186,7 +186,7 @@ class Worker(LeaseHolder):
             job._since = time.monotonic()
             with job._span(job.queue):
                 value: Any = self._handler(job._begin())
-                job._keep(checked(await job._await(value), self._handler))
+                job._keep(checked(await job._await(gathered.cancel_rest(value, job))))
 
         def on_done(task: asyncio.Task[None]) -> None:
             del self._tasks[job]
