@@ -37,7 +37,7 @@ node_installs() { # START-OF-THE-LINE...
         ln -s "$built/node/node_modules/.bin/npm" ../bin
         echo '{}' >package.json
         for start; do PATH=$BATS_TEST_TMPDIR/bin:$PATH NODE_ENV=production follow "$start"; done
-        node -e 'new (require("drmq").App)()'
+        node -e 'new (require("drmq").App)("shop")'
         node --input-type=module -e 'import { Queue } from "drmq"; import { startNode } from "drmq/testing"'
         node_modules/.bin/drmq-tasks-node --help
 }

@@ -34,6 +34,7 @@ END
         sed -i -f "$root/tests/upgrade/python-names.sed" tests/test_jobs.py
         run_pytest tests/test_jobs.py --deselect tests/test_jobs.py::test_failures # a large result is no longer a failure
         cp "$released"/node/test/*.mts .
+        sed -i -f "$root/tests/upgrade/node-steps.sed" jobs.test.mts
         "$built/node/node_modules/.bin/tsc" --typeRoots "$built/node/node_modules/@types" --types node --strict --module nodenext \
                 --target es2022 --lib es2022 --skipLibCheck jobs.test.mts
         run_node_test jobs.test.mjs

@@ -80,11 +80,9 @@ outdated() { # FILE CASE...
 upgrade_node_programs() {
         local file
 
-        for file in $(cd "$tree" && grep -rl 'new App(' clients/node/test tests/clients); do
-                except current "$file" 's/new App()/new App({})/g; s/new App({/& ...{ queue: "tasks", idsPerTask: false },/g' \
-                        'An App needs its queue, and keeps the ids that it has sent.'
+        for file in clients/node/test/jobs.test.mts $(cd "$tree" && grep -rlE 'new App\(|"drmq"\)\.App\)\(' clients/node/test tests/clients); do
+                except current "$file" "$(cat "$root/tests/upgrade/node-steps.sed")" 'It takes the upgrade steps for Node.'
         done
-        except current clients/node/test/capture-run.test.mts '\|/needs new App/|d' 'An App is named after its queue.'
 }
 
 leave_out() { except "$1" "$2" "s/^def test_$3(/def left_out_$3(/" "The case $3 imitates an older program."; } # LIBRARIES FILE CASE

@@ -30,7 +30,7 @@ export const SERVICE = Symbol.for("drmq.service");
 
 export type Service = Performer & { manifest: Manifest; hooks: ProcessHooks; outbox?: OutboxPool };
 
-/** The options of `new App()`. */
+/** The options of an `App`. */
 export interface AppOptions extends QueueOptions {
   /** Marks the schedules of its tasks. The default is the App's queue. Each App in a cluster needs its own. */
   name?: string;

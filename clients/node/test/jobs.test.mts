@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { execFileSync } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import http from "node:http";
@@ -144,6 +145,7 @@ await test("failures", async () => {
 await test("a slow job keeps its lease and holds back no others", async () => {
   const queue = node.queue<number>("slow");
   const jobs = await queue.sendMany(numbers(50));
+  const outsideJob = AsyncLocalStorage.snapshot(); // a job cannot wait for its own queue
   const handler: Handler<number, unknown> = async (job) => {
     if (job.data !== 40) return null;
     const late = await queue.send(-1, { delay: "6s", ...keep });
@@ -151,7 +153,7 @@ await test("a slow job keeps its lease and holds back no others", async () => {
       queue,
       () => "other",
       {},
-      () => Promise.all([late.result(wait), jobs[41].result(wait)]),
+      () => outsideJob(() => Promise.all([late.result(wait), jobs[41].result(wait)])),
     );
     return [job.delivery, job.signal.aborted];
   };

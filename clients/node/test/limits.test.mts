@@ -92,7 +92,7 @@ test("a worker notices a schedule that is removed while it is declared", async (
   const program = `
     const real = setInterval;
     globalThis.setInterval = (call, ms) => real(call, Math.min(ms, 100));
-    const app = new (require("drmq").App)({ name: "shop", url: "http://127.0.0.1:${(server.address() as AddressInfo).port}" });
+    const app = new (require("drmq").App)("shop", { url: "http://127.0.0.1:${(server.address() as AddressInfo).port}" });
     app.task("report", { cron: "0 3 1 1 *" }, () => {});
     app.work();`;
   await start(t, process.execPath, ["-e", program], { DRMQ_TEST_URL: "" }).says(/shop.report is missing/);

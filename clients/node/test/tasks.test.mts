@@ -299,7 +299,7 @@ describe("tasks", { concurrency: 4 }, () => {
     });
     const alert = app.task("alert", { queue: "cancel" }, (summary: BatchSummary) => failed.push(summary.failed));
     const waiting = await task.options({ id: "a" }).send(-2);
-    await assert.rejects(alert.job("a").cancel(), /belongs to task work/);
+    await assert.rejects(alert.job(waiting.id).cancel(), /belongs to task work/);
     await assert.rejects(task.job("b").cancel(), JobNotFound);
     assert.equal(await task.job("a").cancel(), true);
     await assert.rejects(waiting.result(wait), { name: "NoResult", message: /it was cancelled/ });

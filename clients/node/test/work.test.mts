@@ -243,7 +243,7 @@ describe("a Queue", { concurrency: 4 }, () => {
     const token = await tool("drmqctl", "tokens create app");
     await new Queue("mail", { token }).send(1);
     assert.match(await tool("drmqctl", "topics describe mail"), /acked/);
-    const code = `const task = new (require("drmq").App)().declare("a", { queue: "foreign" });
+    const code = `const task = new (require("drmq").App)("tasks").declare("a", { queue: "foreign" });
       Promise.allSettled([task.send().catch(console.log), new Queue("foreign").send(1).catch(console.log)]);`;
     const sender = program(t, code, { DRMQ_TEST_URL: "", DRMQ_TOKEN: token });
     await sender.status;
