@@ -18,6 +18,8 @@
 #define GROUPS_OF_MANY_TOPICS 4u
 
 /* Joining two groups costs the number of their members, and these amounts for what differs. */
+#define COST_LARGE_MEMBER                                                                          \
+        8u /* instead of 1, so that small topics do not crowd large ones together */
 #define COST_LIFETIME 2u
 #define COST_SIZE 8u
 #define COST_LARGE 1000u /* from here on, I2 is broken */
@@ -29,19 +31,21 @@ enum size {
         SIZE_LARGE,
 };
 
-/* A topic that is not small, or all small topics of one kind. */
+/* A topic that is not small, or some small topics of one kind (I1). */
 struct member {
         enum grouping_kind kind;
         enum size size;
         uint64_t lifetime, topic;
         unsigned number; /* in the order in which they were found */
         unsigned group;
+        uint64_t n_bytes;
 };
 
 struct members {
         struct member all[SMALL_FRACTION + _GROUPING_KIND_MAX];
         unsigned n;
         size_t n_topics;
+        struct member *open[_GROUPING_KIND_MAX]; /* takes the next small topic; may be NULL */
 };
 
 void grouping_done(struct grouping *g) {
@@ -72,15 +76,29 @@ static enum size size_of(uint64_t n_bytes, uint64_t all_bytes, uint64_t segment_
         return n_bytes >= MIN(all_bytes, segment_bytes) / LARGE_FRACTION ? SIZE_LARGE : SIZE_MEDIUM;
 }
 
-static unsigned add_member(struct members *m, const struct grouping_item *item, enum size size) {
-        for (unsigned i = 0; size == SIZE_SMALL && i < m->n; i++)
-                if (m->all[i].size == SIZE_SMALL && m->all[i].kind == item->kind)
-                        return i;
+/* Returns the number of its member. */
+static unsigned add_topic(struct members *m,
+                          const struct grouping_item *item,
+                          uint64_t n_bytes,
+                          uint64_t all_bytes,
+                          uint64_t segment_bytes) {
+        const enum size size = size_of(n_bytes, all_bytes, segment_bytes);
+        struct member *x = size == SIZE_SMALL ? m->open[item->kind] : nullptr;
 
-        assert(m->n < ELEMENTSOF(m->all));
-        m->all[m->n] = (struct member){ item->kind,  size, size == SIZE_SMALL ? 0 : item->lifetime,
-                                        item->topic, m->n, 0 };
-        return m->n++;
+        if (!x) {
+                assert(m->n < ELEMENTSOF(m->all));
+                x = m->all + m->n;
+                *x = (struct member){ .kind = item->kind,
+                                      .size = size,
+                                      .lifetime = size == SIZE_SMALL ? 0 : item->lifetime,
+                                      .topic = item->topic,
+                                      .number = m->n++ };
+        }
+        x->n_bytes += n_bytes;
+        if (size == SIZE_SMALL)
+                m->open[item->kind] =
+                        size_of(x->n_bytes, all_bytes, segment_bytes) == SIZE_SMALL ? x : nullptr;
+        return x->number;
 }
 
 /* The items are sorted by topic. The group of each becomes the number of its member. */
@@ -92,7 +110,7 @@ find_members(struct grouping *g, uint64_t all_bytes, uint64_t segment_bytes, str
 
                 for (; end < g->n_items && g->items[end].topic == g->items[i].topic; end++)
                         n_bytes += g->items[end].n_bytes;
-                number = add_member(m, g->items + i, size_of(n_bytes, all_bytes, segment_bytes));
+                number = add_topic(m, g->items + i, n_bytes, all_bytes, segment_bytes);
                 for (; i < end; i++)
                         g->items[i].group = number;
         }
@@ -113,7 +131,8 @@ static unsigned join_cost(const struct members *m, unsigned at) {
                                                 : COST_SIZE;
 
         for (unsigned i = 0; i < m->n; i++)
-                cost += m->all[i].group == a->group || m->all[i].group == b->group;
+                if (m->all[i].group == a->group || m->all[i].group == b->group)
+                        cost += m->all[i].size == SIZE_LARGE ? COST_LARGE_MEMBER : 1;
         return cost;
 }
 

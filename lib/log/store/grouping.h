@@ -8,11 +8,12 @@
  *
  * A topic is small if it has less than a 64th of the bytes, and large if it has at least an eighth.
  *
- *  I1  The partitions of a topic are in one group, and so are the small topics of one kind.
+ *  I1  The partitions of a topic are in one group. Small topics of one kind are gathered until they are no longer
+ *      small together, and then count as one topic.
  *  I2  Topics of different kinds are in different groups, and a large topic shares its group only with other large
  *      ones. Six groups are always enough for that.
- *  I3  The remaining groups are used to keep few topics in each, and to separate different lifetimes. Within a class of
- *      sizes, the result does not depend on the exact sizes, so a steady load gives the same groups each time.
+ *  I3  The remaining groups are used to keep few topics in each, and to separate different lifetimes. Except for small
+ *      topics, the result does not depend on the exact sizes, so a steady load gives the same groups each time.
  */
 
 #include "log/store/pack.h"
