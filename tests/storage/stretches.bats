@@ -107,3 +107,47 @@ holds_all() { # [OPTION]...
         drmqctl log verify "$(cluster_data 2)"
         holds_all --dir "$(cluster_data 2)"
 }
+
+written_bytes() { drmqctl clean status --json | jq -s 'map(.written_bytes) | add'; }
+holds_one() { [ "$(all_of "$1")" = "$2" ]; } # TOPIC VALUE
+
+@test "a topic with a short lag or tombstone retention is compacted without the table beside it" {
+        local before i topic
+
+        cluster_start 1 --set log.segment_size=8M --set log.clean_within=1s
+        drmqctl topics create table --cleanup compact
+        drmqctl topics create lag --cleanup compact --max-compaction-lag 1s
+        drmqctl topics create tombstones --cleanup compact --tombstone-retention 1s
+        seq 4000 | awk '{ printf "%d:%01000d\n", $1, 0 }' | drmq-send table -K :
+        drmqctl clean --wait
+        before=$(written_bytes)
+
+        for topic in lag tombstones; do
+                for i in 1 2; do
+                        drmq-send table -k "$i" "$topic"
+                        drmq-send "$topic" -K : k:old "k:$i"
+                        wait_until holds_one "$topic" "$i"
+                done
+        done
+        (($(written_bytes) - before < 100000))
+
+        drmqctl clean --wait
+        [ "$(all_of table -f '%k\n' | grep -cx 1)" -eq 1 ]
+}
+
+@test "deleting one of 100 equal topics writes at most a quarter of the shard" {
+        local before
+
+        cluster_start 1 --set log.segment_size=8M
+        drmqctl topics create t{1..100}
+        seq 4000 | awk '{ printf "{\"topic\":\"t%d\",\"value\":\"%01000d\"}\n", $1 % 100 + 1, $1 }' | drmq-send t1 --json
+        drmqctl topics delete t100 --yes
+        drmqctl clean --wait
+        before=$(written_bytes)
+
+        drmqctl topics delete t50 --yes
+        drmqctl clean --wait
+        (($(written_bytes) - before <= 4000000 / 4))
+        run -1 grep -rq "$(printf %01000d 3949)" "$(cluster_data 1)"
+        [ "$(all_of t51 | wc -l)" -eq 40 ]
+}

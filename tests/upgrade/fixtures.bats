@@ -166,3 +166,20 @@ is_sorted() {
 }
 
 @test "adopted packs, which are then sorted" { for_releases 12 adopted is_sorted; }
+
+# The retention deletes a few messages of each partition, which is far less than half of the oldest pack.
+loses_deleted() {
+        ((level < 14)) || return 0
+        upgrade --set log.sort=no
+        all_of t >before
+        drmqctl topics alter t --retention-bytes $(($(drmqctl topics describe t --json | jq .live_bytes) * 93 / 100 / 50))
+        drmqctl clean --wait
+        all_of t >after
+        (($(wc -l <after) < $(wc -l <before) && $(wc -l <after) > $(wc -l <before) / 2))
+        stop_drmqd "$node"
+        drmqctl log verify "$dir/data"
+        grep -vxFf after before >deleted
+        run -1 grep -rlFf deleted "$dir/data"
+}
+
+@test "packs from before level 14 lose their deleted messages" { for_releases 12 adopted loses_deleted; }

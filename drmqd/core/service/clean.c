@@ -6,6 +6,7 @@
 #include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/enforcer.h"
 #include "drmqd/core/service/topic-policy.h"
 #include "proto/message.h"
 
@@ -54,9 +55,11 @@ static bool start_cleaners(struct request *r) {
         for (size_t i = 0; i < b->n_shards; i++) {
                 struct shard *s = b->shards[i];
 
-                if (s->number != SHARD_METADATA &&
-                    (has_deleted_partition(s, metadata) || has_new_compaction(s, metadata) ||
-                     enable_cleaner(s, metadata))) {
+                if (s->number == SHARD_METADATA
+                            ? cleaner_is_erasing(s->cleaner) && !metadata->policies.is_enabled
+                            : has_deleted_partition(s, metadata) ||
+                                      has_new_compaction(s, metadata) ||
+                                      enable_cleaner(s, metadata)) {
                         request_fail(r,
                                      DRMQ_ERROR_BUSY,
                                      "Shard %" PRIu64 " has not logged a change to a topic yet",
@@ -66,17 +69,66 @@ static bool start_cleaners(struct request *r) {
         }
         for (size_t i = 0; i < b->n_shards; i++)
                 if (b->shards[i]->number != SHARD_METADATA)
+                        enforcer_clean(b->shards[i]->enforcer);
+                else if (cleaner_is_erasing(b->shards[i]->cleaner))
                         cleaner_request(b->shards[i]->cleaner);
         return true;
 }
 
+/* ---- The leader's side of clean-call.h ---- */
+
+struct sweep_request {
+        struct sweep_waiter waiter;
+        struct request *request;
+};
+
+static void on_swept(struct sweep_waiter *w, int error) {
+        _cleanup_(mem_freep) struct sweep_request *x =
+                CONTAINER_OF(w, struct sweep_request, waiter);
+        const Drmq__Proto__CleanResponse answer = DRMQ__PROTO__CLEAN_RESPONSE__INIT;
+
+        if (error < 0)
+                request_fail(x->request,
+                             error == -ETIME ? DRMQ_ERROR_BUSY : DRMQ_ERROR_NOT_LEADER,
+                             "%s",
+                             cleaner_error_text(error));
+        else
+                request_answer(x->request, &answer, nullptr, 0, nullptr, 0);
+}
+
+static void sweep_shard(struct request *r, uint64_t number) {
+        struct shard *s = broker_find_shard(r->broker, number);
+        struct sweep_request *x;
+
+        if (!s || !s->enforcer) {
+                request_fail(
+                        r, DRMQ_ERROR_NOT_LEADER, "This node has no data shard %" PRIu64, number);
+                return;
+        }
+        x = new(struct sweep_request, 1);
+        if (!x) {
+                request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
+                return;
+        }
+        *x = (struct sweep_request){ .waiter.on_done = on_swept, .request = r };
+        list_init(&x->waiter.link);
+        enforcer_sweep(s->enforcer, &x->waiter);
+}
+
+/* ---- Status ---- */
+
 static void
 fill_status(const struct broker *b, const struct shard *s, Drmq__Proto__CleanerStatus *a) {
         struct shard_log_stats log;
-        struct cleaner_status c;
+        struct cleaner_status c, metadata;
 
         shard_log_stats(s->log, &log);
         cleaner_status(s->cleaner, &c);
+        /* Shard 0 has no row of its own. */
+        cleaner_status(broker_metadata(b)->cleaner, &metadata);
+        c.is_cleaning |= metadata.is_cleaning;
+        if (c.error == 0 && cleaner_is_erasing(broker_metadata(b)->cleaner))
+                c.error = metadata.error;
         drmq__proto__cleaner_status__init(a);
         a->shard = s->number;
         a->is_cleaning = c.is_cleaning;
@@ -103,6 +155,10 @@ void handle_clean(struct request *r) {
 
         if (!request_unpack(r, &drmq__proto__clean_request__descriptor, (void **) &q))
                 return;
+        if (r->peer || r->is_local) {
+                sweep_shard(r, q->shard);
+                return;
+        }
         if (q->start && (request_await_news(r, handle_clean) || !start_cleaners(r)))
                 return;
 

@@ -9,6 +9,7 @@
 #include "base/heap.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/clean-call.h"
 #include "drmqd/core/service/groups/unserved.h"
 #include "drmqd/core/service/postponed.h"
 #include "drmqd/core/service/topic-policy.h"
@@ -31,6 +32,18 @@ struct candidate {
         struct map_node by_id;
         struct heap_node by_due; /* enforcer.due, by wall-clock time in ms */
         struct trim_notes notes;
+        uint64_t sweep;     /* the number of the last one that has examined it */
+        uint64_t sweep_end; /* the partition's next offset at that time */
+};
+
+/* I4 */
+struct sweep {
+        struct list waiters, next_waiters; /* it runs while the first has any */
+        uint64_t number;
+        uint64_t next_id, end_id; /* the partitions that are left */
+        uint64_t taken_id; /* next_id after this round; 0: the round is not part of the sweep */
+        bool is_waiting;   /* for a new queue, so the next round need not hurry */
+        int error;
 };
 
 struct enforcer {
@@ -43,6 +56,8 @@ struct enforcer {
         struct heap due;
         struct postponed postponed;
         struct unserved *unserved;
+        struct sweep sweep;
+        struct clean_call clean;
 
         /* A change of any of these starts a pass over all partitions. */
         uint64_t term; /* 0: this replica does not lead */
@@ -233,7 +248,161 @@ static bool must_sync(const struct enforcer *e) {
 
 static bool must_begin(const struct enforcer *e) {
         return must_sync(e) || e->limits_wait || e->must_enable_cleaner ||
+               !list_is_empty(&e->sweep.waiters) || !list_is_empty(&e->sweep.next_waiters) ||
                compactor_is_due(cleaner_compactor(e->shard->cleaner));
+}
+
+/* Removes the candidate from the schedule, and adds its task to the round. */
+static struct trim_task *
+add_task(struct enforcer *e, struct candidate *c, const struct partition *p, int64_t now_ms) {
+        const uint64_t age_ms = retention_ms(e, p);
+
+        heap_remove(&e->due, &c->by_due);
+        e->tasks[e->n_tasks] = (struct trim_task){
+                .notes = &c->notes,
+                .now_ms = now_ms,
+                .age_ms = doubt_left_ms(e, age_ms) == 0 ? age_ms : 0,
+                .cutoff_ms = shard_age_cutoff_ms(e->shard, (int64_t) age_ms),
+                .end_offset = p->next_offset,
+                .keeps_acked = postponed_keeps(&e->postponed, e->broker, e->shard, p),
+        };
+        return e->tasks + e->n_tasks++;
+}
+
+/* ---- Sweeps (I4) ---- */
+
+static void notify_waiters(struct list *waiters, int error) {
+        for (struct sweep_waiter *w; (w = list_pop(waiters, struct sweep_waiter, link));)
+                w->on_done(w, error);
+}
+
+static void sweep_abandon(struct sweep *x) {
+        notify_waiters(&x->waiters, -EAGAIN);
+        notify_waiters(&x->next_waiters, -EAGAIN);
+}
+
+/* Call it before the barrier of a round. */
+static void sweep_begin_if_wanted(struct sweep *x) {
+        if (!list_is_empty(&x->waiters) || list_is_empty(&x->next_waiters))
+                return;
+        for (struct sweep_waiter *w; (w = list_pop(&x->next_waiters, struct sweep_waiter, link));)
+                list_append(&x->waiters, &w->link);
+        x->number++;
+        x->next_id = x->end_id = 0;
+        x->error = 0;
+}
+
+/* I3. No message is older than its topic. */
+static bool may_trust_expiry(const struct enforcer *e, int64_t now_ms) {
+        const uint64_t max_ms = trusted_ms(e);
+
+        MAP_FOREACH(&e->shard->state->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+                const struct topic_partition *tp = state_topic_partition(metadata_of(e), p->id);
+
+                /* A negative age becomes a large one. */
+                if (tp && p->first_offset < p->next_offset &&
+                    (uint64_t) (now_ms - tp->topic->created_ms) > max_ms)
+                        return false;
+        }
+        return true;
+}
+
+/* The expiry times are rounded up, so messages may have expired before the first of them. */
+static void sweep_expiry(struct enforcer *e, int64_t now_ms) {
+        const struct policies *ps = &e->shard->state->policies;
+
+        if (ps->n_expiry_times > 0 && may_trust_expiry(e, now_ms))
+                policy_write_expire(&e->ops, now_ms);
+        else if (ps->n_expiry_times > 0 && ps->expiry_times[0] <= now_ms)
+                e->sweep.error = -ETIME;
+}
+
+static void sweep_partition(struct enforcer *e, const struct partition *p, int64_t now_ms) {
+        struct candidate *c;
+        struct trim_task *t;
+        struct map_node *n;
+
+        if (schedule(e, p, now_ms) < 0)
+                e->must_rescan = true;
+        n = map_find(&e->candidates, &p->id);
+        if (!n)
+                return;
+
+        c = CONTAINER_OF(n, struct candidate, by_id);
+        if (c->sweep != e->sweep.number) {
+                c->sweep = e->sweep.number;
+                c->sweep_end = p->next_offset;
+                c->notes.search_ms = 0;
+                c->notes.scan_offset = 0;
+        }
+        t = add_task(e, c, p, now_ms);
+        t->doubts_age = t->age_ms != retention_ms(e, p);
+        t->age_ms = retention_ms(e, p);
+        t->keeps_acked = false;
+}
+
+static void sweep_take(struct enforcer *e, int64_t now_ms) {
+        struct sweep *x = &e->sweep;
+        struct map_node *n = map_find_ge(&e->shard->state->partitions, &x->next_id);
+
+        if (x->next_id == 0) {
+                x->end_id = metadata_of(e)->next_partition_id;
+                sweep_expiry(e, now_ms);
+        }
+        compactor_hurry(cleaner_compactor(e->shard->cleaner));
+        for (unsigned i = 0; n && i < SCHEDULED_PER_ROUND_MAX && e->n_tasks < DUE_PER_ROUND_MAX;
+             i++, n = map_next(n))
+                sweep_partition(e, CONTAINER_OF(n, struct partition, by_id), now_ms);
+        x->taken_id = n ? CONTAINER_OF(n, struct partition, by_id)->id : UINT64_MAX;
+}
+
+/* The next round continues with the first partition that is not finished. */
+static void sweep_note_task(struct enforcer *e, const struct trim_task *t) {
+        const struct candidate *c = CONTAINER_OF(t->notes, struct candidate, notes);
+        const struct partition *p = state_partition(e->shard->state, c->notes.partition_id);
+        struct sweep *x = &e->sweep;
+        bool has_more;
+
+        if (!p || p->id < x->next_id || p->id >= x->taken_id)
+                return;
+        if (t->is_withheld || t->has_failed)
+                x->error = t->has_failed ? -EAGAIN : -ETIME;
+        has_more = c->notes.scan_offset > 0 && t->retry_ms == t->now_ms
+                           ? c->notes.scan_offset < c->sweep_end
+                           : (t->has_more || t->is_partial) && p->first_offset < c->sweep_end;
+        if (has_more || (t->is_early && trim_is_due(metadata_of(e), e->shard->state, p))) {
+                x->taken_id = p->id;
+                x->is_waiting = !has_more;
+        }
+}
+
+/* A round that a change of the settings has cancelled is repeated. */
+static void sweep_end_round(struct enforcer *e, int error) {
+        struct sweep *x = &e->sweep;
+
+        if (error < 0 && error != -ECANCELED)
+                notify_waiters(&x->waiters, -EAGAIN);
+        else if (error >= 0 && x->taken_id > 0) {
+                x->next_id = x->taken_id;
+                if (x->next_id >= x->end_id)
+                        notify_waiters(&x->waiters, x->error);
+        }
+        if (error >= 0 && !x->is_waiting &&
+            !(list_is_empty(&x->waiters) && list_is_empty(&x->next_waiters)))
+                e->round_usec = 0;
+        x->taken_id = 0;
+        x->is_waiting = false;
+}
+
+void enforcer_sweep(struct enforcer *e, struct sweep_waiter *w) {
+        list_append(&e->sweep.next_waiters, &w->link);
+        e->round_usec = 0;
+        enforcer_settle(e);
+}
+
+void enforcer_clean(struct enforcer *e) {
+        clean_call_start(&e->clean);
 }
 
 /* ---- The round ---- */
@@ -243,6 +412,7 @@ static void round_end(struct enforcer *e, int error) {
                 e->must_rescan = e->must_sync_all = true;
                 e->round_usec = usec_add(io_now(e->broker->io), ROUND_USEC);
         }
+        sweep_end_round(e, error);
         /* A cancelled task may still hold a read, which keeps the cleaner from unlinking its files. */
         trim_forget(e->trim);
         byte_writer_done(&e->ops);
@@ -332,20 +502,11 @@ static void take_due(struct enforcer *e, int64_t now_ms) {
         while (e->n_tasks < DUE_PER_ROUND_MAX && e->due.first_priority <= (uint64_t) now_ms) {
                 struct candidate *c = CONTAINER_OF(heap_pop(&e->due), struct candidate, by_due);
                 const struct partition *p = state_partition(e->shard->state, c->notes.partition_id);
-                const uint64_t age_ms = p ? retention_ms(e, p) : 0;
 
-                if (!p) {
+                if (p)
+                        (void) add_task(e, c, p, now_ms);
+                else
                         candidate_free(e, c);
-                        continue;
-                }
-                e->tasks[e->n_tasks++] = (struct trim_task){
-                        .notes = &c->notes,
-                        .now_ms = now_ms,
-                        .age_ms = doubt_left_ms(e, age_ms) == 0 ? age_ms : 0,
-                        .cutoff_ms = shard_age_cutoff_ms(e->shard, (int64_t) age_ms),
-                        .end_offset = p->next_offset,
-                        .keeps_acked = postponed_keeps(&e->postponed, e->broker, e->shard, p),
-                };
         }
         for (size_t i = 0; i < e->n_tasks; i++)
                 e->tasks[i].n_tasks = e->n_tasks;
@@ -386,6 +547,7 @@ static void round_continue(struct enforcer *e) {
         for (; e->at < e->n_tasks && round_is_valid(e); e->at++) {
                 if (!trim_run(e->trim, e->tasks + e->at, &e->ops))
                         return;
+                sweep_note_task(e, e->tasks + e->at);
                 if (reschedule(e, e->tasks + e->at) < 0)
                         e->must_rescan = true;
         }
@@ -416,7 +578,7 @@ static void on_barrier(struct shard_read *read, int error) {
         int64_t now_ms;
 
         if (!may_act(e) || e->term != e->shard->led_term || error < 0) {
-                round_end(e, -ECANCELED);
+                round_end(e, -EAGAIN);
                 return;
         }
 
@@ -435,6 +597,8 @@ static void on_barrier(struct shard_read *read, int error) {
 
         watch_clock(e);
         now_ms = shard_now_ms(e->shard);
+        if (!list_is_empty(&e->sweep.waiters))
+                sweep_take(e, now_ms);
         if (expiry_due_ms(e, now_ms) <= now_ms)
                 policy_write_expire(&e->ops, now_ms);
         compactor_decide(cleaner_compactor(e->shard->cleaner), trusted_ms(e), &e->ops);
@@ -454,6 +618,7 @@ static void on_timer(struct io_timer *t, void *userdata) {
                 schedule_touched(e, now_ms);
                 if (must_begin(e) || next_due_ms(e, now_ms) <= now_ms) {
                         e->is_busy = true;
+                        sweep_begin_if_wanted(&e->sweep);
                         shard_read_barrier(broker_metadata(e->broker), &e->barrier, on_barrier);
                 }
         }
@@ -537,6 +702,7 @@ void enforcer_settle(struct enforcer *e) {
                 watch_clock(e);
         if (!may_act(e)) {
                 forget_candidates(e);
+                sweep_abandon(&e->sweep);
                 e->term = 0;
                 return;
         }
@@ -598,6 +764,9 @@ int enforcer_new(struct broker *b, struct shard *s, struct enforcer **ret) {
         map_init(&e->candidates, candidate_compare);
         heap_init(&e->due);
         postponed_init(&e->postponed);
+        list_init(&e->sweep.waiters);
+        list_init(&e->sweep.next_waiters);
+        clean_call_init(&e->clean, b, s);
         e->unserved = unserved_new(b, s);
         if (!e->unserved) {
                 enforcer_free(e);
@@ -612,6 +781,8 @@ struct enforcer *enforcer_free(struct enforcer *e) {
                 return NULL;
 
         io_timer_cancel(e->broker->io, &e->timer);
+        clean_call_done(&e->clean);
+        sweep_abandon(&e->sweep);
         shard_read_cancel(&e->barrier);
         if (e->is_waiting)
                 list_remove(&e->waiter.link);

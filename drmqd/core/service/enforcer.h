@@ -17,11 +17,19 @@
  *      nothing to delete writes nothing.
  *  I3  After a start or a jump of the clock, an age is trusted only when that much
  *      time has passed on the monotonic clock, or RETENTION_DOUBT_USEC if that is less.
+ *  I4  A *sweep* examines every partition once, without the delays that only save work. It begins after the request that
+ *      it serves, and ends however fast messages arrive.
  */
 
 #include "drmqd/core/node/core.h"
 
 struct enforcer;
+
+struct sweep_waiter {
+        struct list link;
+        /* @error: 0; -ETIME I3 keeps messages that are due by the clock; -EAGAIN the sweep has not finished. */
+        void (*on_done)(struct sweep_waiter *w, int error);
+};
 
 /* @b, @s: borrowed; they outlive it. Return: 0; -ENOMEM. */
 int enforcer_new(struct broker *b, struct shard *s, struct enforcer **ret);
@@ -31,6 +39,10 @@ struct enforcer *enforcer_free(struct enforcer *e);
 void enforcer_settle(struct enforcer *e);
 /* From now on it runs no round, and so also defers the limits indefinitely. */
 void enforcer_freeze(struct enforcer *e);
+/* On the leader: logs all that the policies delete now (I4). It may call the waiter before it returns. */
+void enforcer_sweep(struct enforcer *e, struct sweep_waiter *w);
+/* On any replica: see clean-call.h. */
+void enforcer_clean(struct enforcer *e);
 /* See postponed.h. */
 void enforcer_postpone(struct enforcer *e, uint64_t partition_id, usec_t duration_usec);
 /* Implements shard_events.awaits_policies. */

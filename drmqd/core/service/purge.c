@@ -227,6 +227,7 @@ static void purge_begin(struct request *r, struct shard *s, const Drmq__Proto__P
                 if (p)
                         k = purge_add(purge, p, q->offset[i]);
                 policy_write_purge(&w, q->partition_id[i], q->offset[i]);
+                policy_write_forget(&w, broker_metadata_state(r->broker), q->partition_id[i]);
         }
         if (k < 0 || proposal_take_body(proposal, &w) < 0) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");

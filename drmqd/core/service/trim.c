@@ -144,7 +144,7 @@ static enum phase phase_age(struct trim *t,
                 task->now_ms + MIN(MAX((int64_t) task->age_ms / 100, SEARCH_MS_MIN), SEARCH_MS_MAX);
         if (p->last_append_ms < cutoff_ms) {
                 (void) write_trim(w, p, p->next_offset, p->n_bytes);
-                return PHASE_DONE;
+                return task->doubts_age ? PHASE_SIZE : PHASE_DONE;
         }
         if (p->cold.local_offset > p->first_offset) {
                 trim_evicted(task, p, cutoff_ms, w);
@@ -244,7 +244,10 @@ trim_evicted_bytes(const struct trim *t, const struct partition *p, struct byte_
 
 /* Keeps at least retention_bytes. The size marks are usually close enough; otherwise, the batches after
  * the last suitable mark are read and measured. */
-static enum phase phase_size(struct trim *t, const struct partition *p, struct byte_writer *w) {
+static enum phase phase_size(struct trim *t,
+                             struct trim_task *task,
+                             const struct partition *p,
+                             struct byte_writer *w) {
         const struct partition_policy *pp = &p->policy;
         const struct offset_range *dead;
         uint64_t end;
@@ -262,7 +265,7 @@ static enum phase phase_size(struct trim *t, const struct partition *p, struct b
         while (i < pp->n_marks && pp->marks[i].n_bytes <= t->target_bytes)
                 t->mark = pp->marks[i++];
         if (i > 0) {
-                (void) write_trim(w, p, t->mark.offset, t->mark.n_bytes);
+                task->is_partial = write_trim(w, p, t->mark.offset, t->mark.n_bytes);
                 return PHASE_ACKED;
         }
         if (excess_bytes(p) <= pp->policy.values[POLICY_RETENTION_BYTES] / 16)
@@ -415,6 +418,7 @@ static enum phase phase_acked(struct trim *t,
         const int64_t wait_ms = declared_wait_ms(t->broker, t->shard, p);
 
         if (wait_ms > 0) {
+                task->is_early = wait_ms < DECLARED_POLLING_MS;
                 task->retry_ms = MIN(task->retry_ms ?: INT64_MAX, task->now_ms + wait_ms);
                 return PHASE_DONE;
         }
@@ -426,6 +430,7 @@ static enum phase phase_acked(struct trim *t,
                 if (r == -EINPROGRESS)
                         return PHASE_ACKED;
                 if (r <= 0) {
+                        task->has_failed = r < 0;
                         retry_later(task);
                         return PHASE_DONE;
                 }
@@ -467,7 +472,7 @@ static enum phase phase_run(struct trim *t,
         case PHASE_AGE_VERIFIED:
                 return phase_age_verified(t, task, p, w);
         case PHASE_SIZE:
-                return phase_size(t, p, w);
+                return phase_size(t, task, p, w);
         case PHASE_SIZE_MEASURED:
                 return phase_size_measured(t, task, p, w);
         default:
@@ -475,11 +480,24 @@ static enum phase phase_run(struct trim *t,
         }
 }
 
+/* Runs a phase by age without its effects. */
+static enum phase phase_try(struct trim *t, struct trim_task *task, const struct partition *p) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        const struct trim_notes notes = *task->notes;
+        const enum phase next = phase_run(t, task, p, &w);
+
+        *task->notes = notes;
+        task->is_withheld |= w.size > 0;
+        return next;
+}
+
 bool trim_run(struct trim *t, struct trim_task *task, struct byte_writer *ops) {
         const struct partition *p = state_partition(t->shard->state, task->notes->partition_id);
 
         while (p && p->first_offset < p->next_offset && task->phase != PHASE_DONE) {
-                task->phase = phase_run(t, task, p, ops);
+                task->phase = task->doubts_age && task->phase < PHASE_SIZE
+                                      ? phase_try(t, task, p)
+                                      : phase_run(t, task, p, ops);
                 if (io_job_is_pending(&t->job) || readers_are_awaited(t->readers))
                         return false;
         }

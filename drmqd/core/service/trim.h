@@ -29,11 +29,16 @@ struct trim_task {
         int64_t cutoff_ms;   /* append times below this are older than age_ms */
         uint64_t end_offset; /* the partition's next offset, before any other shard was asked */
         size_t n_tasks;      /* in the round, which share its time */
+        bool doubts_age;     /* delete nothing by age, but set is_withheld */
         bool keeps_acked;    /* for a mirror (postponed.h) */
 
         /* Results. */
         int64_t retry_ms; /* examine it again at this time, even if it does not change; 0: no need */
         bool has_more;    /* more can be deleted at once */
+        bool is_partial;  /* the next task may delete more by size */
+        bool is_early;    /* a new queue will delete its finished jobs within seconds */
+        bool is_withheld; /* messages are old enough by the clock */
+        bool has_failed;  /* something could not be found out */
 
         unsigned phase; /* internal; starts at 0 */
 };

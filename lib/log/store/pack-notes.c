@@ -2,6 +2,9 @@
 /* The facts about a pack that only the manifest stores: struct pack_notes in log/store/pack.h. */
 #include "log/store/pack.h"
 
+/* No partition has this id. The manifest stores has_texts as a span of it, which a reader may take for an ordinary one. */
+static constexpr uint64_t TEXTS_ID = UINT64_MAX;
+
 static uint64_t gap_after(const struct pack_span *s) {
         return s[1].first - s->last;
 }
@@ -46,14 +49,24 @@ void pack_set_notes(struct pack *p, const struct pack_notes *notes) {
         if (p->health == PACK_UNREADABLE)
                 p->notes = *notes;
         p->notes.dead_ms = notes->dead_ms;
+        p->notes.has_texts = notes->has_texts;
 }
 
 void pack_notes_encode(const struct pack_notes *notes, struct byte_writer *w) {
-        byte_writer_uleb(w, (uint64_t) notes->dead_ms);
-        byte_writer_uleb(w, notes->n_spans);
-        for (unsigned i = 0; i < notes->n_spans; i++) {
-                byte_writer_uleb(w, notes->spans[i].first);
-                byte_writer_uleb(w, notes->spans[i].last);
+        struct pack_notes x = *notes;
+
+        if (x.has_texts && x.n_spans == PACK_SPANS_MAX) {
+                x.n_spans--;
+                x.spans[x.n_spans - 1].last = x.spans[x.n_spans].last;
+        }
+        if (x.has_texts && x.n_spans > 0)
+                x.spans[x.n_spans++] = (struct pack_span){ TEXTS_ID, TEXTS_ID };
+
+        byte_writer_uleb(w, (uint64_t) x.dead_ms);
+        byte_writer_uleb(w, x.n_spans);
+        for (unsigned i = 0; i < x.n_spans; i++) {
+                byte_writer_uleb(w, x.spans[i].first);
+                byte_writer_uleb(w, x.spans[i].last);
         }
 }
 
@@ -71,5 +84,7 @@ int pack_notes_decode(struct byte_reader *b, struct pack_notes *ret) {
                 if (s->first > s->last || (s > ret->spans && s->first <= s[-1].last))
                         return -EBADMSG;
         }
+        ret->has_texts = n > 0 && ret->spans[n - 1].first == TEXTS_ID;
+        ret->n_spans -= ret->has_texts;
         return b->failed ? -EBADMSG : 0;
 }

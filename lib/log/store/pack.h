@@ -57,6 +57,7 @@ struct pack_info {
 /* The facts about a pack that only the manifest stores. */
 struct pack_notes {
         int64_t dead_ms; /* since when it has held deleted messages; 0: it holds none */
+        bool has_texts;  /* its segment has entries with the ids, error texts or progress of jobs */
         /* Ascending ranges of ids that include all of its partitions. If there are none, it may have any. */
         unsigned n_spans;
         struct pack_span {

@@ -17,7 +17,7 @@ struct store_adoption {
         uint64_t bad_index;
 
         /* Of the segment that is being read. */
-        bool is_reading;
+        bool is_reading, has_texts;
         struct segment_cursor cursor;
         uint64_t next_index;
         struct pack_row *rows;
@@ -182,6 +182,7 @@ static int read_entry(struct store_adoption *a) {
 
         r = e.index > a->next_index ? note_corruption(a, a->next_index) : 0;
         a->next_index = e.index + 1;
+        a->has_texts = a->has_texts || (a->rules->has_texts && a->rules->has_texts(&e));
         if (r >= 0 && e.n_slices > 0)
                 r = add_rows(a, &e, pos);
         return r < 0 ? r : 1;
@@ -250,8 +251,10 @@ static int end_segment(struct store_adoption *a, const struct segment *s, struct
 
         next->last_index = s->last_index;
         next->last_time_ms = MAX(next->last_time_ms, s->last_time_ms);
-        if (pack)
+        if (pack) {
+                pack->notes.has_texts = a->has_texts;
                 r = store_replace(next, next->n_packs, 0, pack);
+        }
         for (size_t i = 0; i < a->n_rows && r >= 0; i++)
                 if (i + 1 == a->n_rows || a->rows[i + 1].partition_id != a->rows[i].partition_id)
                         r = raise_next_offset(a, a->rows[i].partition_id, a->rows[i].next_offset);
@@ -259,7 +262,7 @@ static int end_segment(struct store_adoption *a, const struct segment *s, struct
                 return r;
 
         segment_cursor_done(&a->cursor);
-        a->is_reading = false;
+        a->is_reading = a->has_texts = false;
         a->n_rows = 0;
         return ++a->at < a->n_segments;
 }

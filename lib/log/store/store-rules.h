@@ -9,6 +9,8 @@
 
 #include "log/store/store.h"
 
+struct entry;
+
 struct store_range {
         uint64_t first, end;
 };
@@ -26,6 +28,7 @@ struct store_rule {
 /* Zero-initialized is empty. A partition without a rule has been dropped. */
 struct store_rules {
         int64_t expiry_horizon_ms;
+        bool (*has_texts)(const struct entry *e); /* for pack_notes.has_texts; may be NULL */
         struct store_rule *rules;
         size_t n_rules, n_rules_allocated;
         struct store_range *ranges;

@@ -271,7 +271,7 @@ bool store_has_evicted(const struct store *s) {
 
 static uint32_t manifest_version(const struct store *s) {
         for (size_t i = 0; i < s->n_packs; i++)
-                if (s->packs[i]->info.slot.is_set)
+                if (s->packs[i]->info.slot.is_set || s->packs[i]->notes.dead_ms > 0)
                         return MANIFEST_VERSION_NOTES;
         return store_has_evicted(s) ? MANIFEST_VERSION_EVICTED : MANIFEST_VERSION;
 }

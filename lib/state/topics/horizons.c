@@ -45,6 +45,11 @@ void horizons_write_compact(struct byte_writer *w) {
         write_op(w, POLICY_OP_COMPACT);
 }
 
+void horizons_write_compact_one(struct byte_writer *w, uint64_t id) {
+        write_op(w, POLICY_OP_COMPACT_ONE);
+        byte_writer_uleb(w, id);
+}
+
 void horizons_write_compacted(struct byte_writer *w, uint64_t index) {
         write_op(w, POLICY_OP_COMPACTED);
         byte_writer_uleb(w, index);
@@ -72,21 +77,26 @@ static void set_mark(struct horizons *h, uint64_t offset, uint64_t index) {
         h->mark_ms = 0;
 }
 
-static void apply_compact(struct state *s) {
-        s->policies.compact_index = s->index;
-        MAP_FOREACH(&s->partitions, n) {
-                struct partition *p = CONTAINER_OF(n, struct partition, by_id);
-                struct horizons *h = &p->policy.horizons;
-                struct size_mark end;
+static void move_horizon(struct state *s, struct partition *p) {
+        struct horizons *h;
+        struct size_mark end;
 
-                if (!partition_is_compacted(p))
-                        continue;
-                end = partition_compactable(p);
-                h->offset = end.offset;
-                h->n_bytes = end.n_bytes;
-                if (h->mark_index == 0)
-                        set_mark(h, h->offset, s->index);
-        }
+        s->policies.compact_index = s->index;
+        if (!p || !partition_is_compacted(p))
+                return;
+        h = &p->policy.horizons;
+        end = partition_compactable(p);
+        h->offset = end.offset;
+        h->n_bytes = end.n_bytes;
+        h->dirty_usec = 0;
+        if (h->mark_index == 0)
+                set_mark(h, h->offset, s->index);
+}
+
+static void apply_compact(struct state *s) {
+        s->policies.compact_index = s->policies.compact_all_index = s->index;
+        MAP_FOREACH(&s->partitions, n)
+                move_horizon(s, CONTAINER_OF(n, struct partition, by_id));
 }
 
 static void apply_compacted(struct state *s, uint64_t index) {
@@ -134,6 +144,8 @@ int horizons_apply(struct state *s, struct operation *op) {
         s->policies.n_horizon_changes++;
         if (op->code == POLICY_OP_COMPACT)
                 apply_compact(s);
+        else if (op->code == POLICY_OP_COMPACT_ONE)
+                move_horizon(s, state_partition(s, op->partition_id));
         else if (op->code == POLICY_OP_COMPACTED)
                 apply_compacted(s, op->index);
         else if (op->code == POLICY_OP_AGED)
@@ -147,8 +159,10 @@ void horizons_on_policy(struct state *s, struct partition *p, uint64_t old_lag_m
         struct horizons *h = &p->policy.horizons;
 
         s->policies.n_horizon_changes++;
-        if (!partition_is_compacted(p))
+        if (!partition_is_compacted(p)) {
                 set_mark(h, h->tombstone_offset, 0);
+                h->dirty_usec = 0;
+        }
         if (partition_min_lag_ms(p) > old_lag_ms) {
                 h->aged = h->young = (struct size_mark){ h->offset, h->n_bytes };
                 h->young_ms = 0;

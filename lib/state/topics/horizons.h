@@ -21,6 +21,7 @@
  *
  * These are operations of state/topics/policy.h:
  *     compact      nothing: the horizon of each compacted partition moves to its end or aged offset
+ *     compact one  partition id: like compact, for this partition alone
  *     aged         partition id, offset, bytes appended below it: the end becomes the young offset
  *     compacted    index: all members have compacted past the marks that were set up to this entry
  *     tombstones   partition id, offset: its mark
@@ -28,6 +29,8 @@
  */
 
 #include "base/bytes.h"
+
+#define FEATURE_LEVEL_COMPACT_ONE 15u
 
 struct partition;
 struct state;
@@ -48,6 +51,8 @@ struct horizons {
         uint64_t removed_messages, removed_bytes;
         struct size_mark aged, young; /* I3 */
         int64_t young_ms;             /* the last append below young.offset */
+        uint64_t
+                dirty_usec; /* the compactor's note: since when the horizon could move; not stored */
 };
 
 bool partition_is_compacted(const struct partition *p);
@@ -59,6 +64,7 @@ struct size_mark partition_compactable(const struct partition *p);
 
 void horizons_write_aged(struct byte_writer *w, uint64_t id, struct size_mark aged);
 void horizons_write_compact(struct byte_writer *w);
+void horizons_write_compact_one(struct byte_writer *w, uint64_t id);
 void horizons_write_compacted(struct byte_writer *w, uint64_t index);
 void horizons_write_tombstones(struct byte_writer *w, uint64_t id, uint64_t offset);
 void horizons_write_removed(struct byte_writer *w,

@@ -80,6 +80,13 @@ void policy_write_purge(struct byte_writer *w, uint64_t id, uint64_t offset) {
         byte_writer_uleb(w, offset);
 }
 
+void policy_write_forget(struct byte_writer *w, const struct state *metadata, uint64_t id) {
+        if (metadata->cluster.feature_level < FEATURE_LEVEL_FORGET)
+                return;
+        write_op(w, POLICY_OP_FORGET);
+        byte_writer_uleb(w, id);
+}
+
 void policy_write_acked(struct byte_writer *w,
                         enum policy_op op,
                         uint64_t id,

@@ -8,6 +8,7 @@
 #include "state/groups/positions/starts.h"
 #include "state/operation.h"
 #include "state/topics/topic-configs.h"
+#include "state/groups/jobs/job-id-texts.h"
 #include "state/groups/jobs/replacements.h"
 #include "state/old-levels.h"
 
@@ -323,6 +324,7 @@ void policies_on_partition_gone(struct state *s, struct partition *p) {
         s->policies.n_exempt -= policy_is_set(&p->policy.policy);
         s->policies.n_deletions++;
         s->policies.n_erasures++;
+        s->policies.erased_index = s->index;
         list_remove(&p->policy.touched);
         mem_free(p->policy.dead);
         mem_free(p->policy.marks);
@@ -598,9 +600,19 @@ int policy_apply_trim(struct state *s, struct operation *op) {
                         MAX(p->policy.purge_offset, MIN(op->offset, p->next_offset));
                 s->policies.n_deletions++;
                 s->policies.n_erasures++;
+                s->policies.erased_index = s->index;
                 cold_on_purge(s, p);
         }
         return partition_trim(s, p, op->offset, op->n_bytes);
+}
+
+int policy_apply_forget(struct state *s, struct operation *op) {
+        const struct partition *p = state_partition(s, op->partition_id);
+
+        if (!p)
+                return 0;
+        job_id_texts_purge(&s->groups.ids, p->id, p->policy.purge_offset);
+        return run_history_purge(&s->groups.history, p->id, p->policy.purge_offset);
 }
 
 int policies_enable(struct state *s, _unused_ struct operation *op) {

@@ -25,6 +25,7 @@
  *     partition   partition id, settings
  *     trim        partition id, first offset, bytes appended below that offset (0: unknown)
  *     purge       partition id, first offset
+ *     forget      partition id: the ids and error texts of its purged jobs
  *     acked       partition id, number of ranges, for each its first offset and its length
  *     finished    like acked, but it allows more ranges, and may drop their job marks (JOB_MARKS_SPARE) and delays
  *     expire      horizon ms
@@ -38,6 +39,7 @@
 #include "state/groups/positions/backlog.h"
 #include "state/topics/horizons.h"
 
+#define FEATURE_LEVEL_FORGET 15u
 #define RETENTION_FOREVER ((uint64_t) INT64_MAX)
 #define TOMBSTONE_RETENTION_MS_DEFAULT (UINT64_C(24) * 60 * 60 * 1000)
 /* Of a partition, for POLICY_OP_ACKED and for POLICY_OP_FINISHED. */
@@ -65,8 +67,10 @@ enum policy_op {
         POLICY_OP_REMOVED = 11,
         POLICY_OP_CONFIGS = 12,
         POLICY_OP_AGED = 13,
+        POLICY_OP_COMPACT_ONE = 14,
         POLICY_OP_FINISHED = 88,
         POLICY_OP_KEEP_EXPIRY = 153,
+        POLICY_OP_FORGET = 210,
 };
 
 enum cleanup {
@@ -147,13 +151,15 @@ struct policies {
         int64_t expiry_horizon_ms; /* batches that expire at or before this time are deleted */
         int64_t *expiry_times; /* ascending and rounded up: when more batches will have expired */
         size_t n_expiry_times, n_expiry_times_allocated;
-        uint64_t compact_index; /* the last entry that moved the compaction horizons; 0: none has */
+        uint64_t compact_index; /* the last entry that moved a compaction horizon; 0: none has */
 
         /* Not stored. */
         uint64_t exempt_bytes;      /* live bytes of the partitions that have a policy */
         uint64_t n_exempt;          /* number of those partitions */
         uint64_t n_deletions;       /* grows with each operation that deletes messages */
         uint64_t n_erasures;        /* grows with each purge and each dropped partition */
+        uint64_t erased_index; /* the last entry that erased data which other entries may repeat */
+        uint64_t compact_all_index; /* the last POLICY_OP_COMPACT */
         uint64_t n_changes;         /* grows with each change to a topic that has or had a policy */
         uint64_t n_horizon_changes; /* grows with each operation that may concern compaction */
         uint64_t n_uncompacted;     /* grows when a partition stops being compacted */
@@ -223,6 +229,8 @@ void policy_write_topic(struct byte_writer *w, const char *name, const struct po
 void policy_write_partition(struct byte_writer *w, uint64_t id, const struct policy *p);
 void policy_write_trim(struct byte_writer *w, uint64_t id, uint64_t offset, uint64_t n_bytes);
 void policy_write_purge(struct byte_writer *w, uint64_t id, uint64_t offset);
+/* Follows a purge. It writes nothing below FEATURE_LEVEL_FORGET. */
+void policy_write_forget(struct byte_writer *w, const struct state *metadata, uint64_t id);
 /* @op: POLICY_OP_ACKED or POLICY_OP_FINISHED. */
 void policy_write_acked(struct byte_writer *w,
                         enum policy_op op,

@@ -90,8 +90,10 @@ bool schedules_have_room(const struct state *s, const struct schedule *old, size
 
 void schedules_on_topic_gone(struct state *s) {
         LIST_FOREACH(&s->schedules.by_change, x, struct schedule, by_change)
-                if (!state_topic_partition(s, x->partition_id))
+                if (!state_topic_partition(s, x->partition_id)) {
                         schedule_remove(&s->schedules, x);
+                        s->policies.erased_index = s->index;
+                }
 }
 
 static void write_time(struct byte_writer *w, int64_t ms) {

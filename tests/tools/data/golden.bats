@@ -801,6 +801,27 @@ serves_store() { # NODE
         [ "$output" = kept ]
 }
 
+@test "a log with the compaction of one partition, and with a purge that forgets texts, is read" {
+        local dir
+
+        dir=$(drmqd_dir erasure)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/erasure/killed.tar.gz"
+        drmqctl log dump "$dir/data" >dump
+        grep 'compact the keys of' dump
+        grep 'forget the ids and error texts' dump
+        drmqctl log verify "$dir/data"
+
+        as_of "$dir/data" start_drmqd_as erasure
+        export DRMQ_BROKERS=unix:$dir/socket
+        is_erased() { ! grep -rq 'purged-id\|first-error' "$dir/data"; }
+        drmqctl clean --wait
+        is_erased
+        drmqctl jobs history jobs --since 36500d --json | jq -se 'length == 2 and any(.id == "kept-id") and all(.id != "purged-id")'
+        [ "$(drmq-recv hot -e)" = 2 ]
+        stop_drmqd erasure
+}
+
 @test "a directory with a receive and its returned surplus is read" {
         mkdir "$(drmqd_dir receives)"
         tar -C "$(drmqd_dir receives)" -xzf "$golden/receives/stopped.tar.gz"

@@ -302,7 +302,7 @@ TEST(without_sorting_topics_are_separated_only_when_something_must_go) {
         end(&n);
 }
 
-TEST(an_upgrade_rewrites_neither_packs_nor_a_long_log, .timeout_sec = 60) {
+TEST(an_upgrade_rewrites_only_the_packs_with_deleted_messages, .timeout_sec = 60) {
         for (unsigned has_policies = 0; has_policies < 2; has_policies++) {
                 struct shard_events older;
                 struct node n;
@@ -321,22 +321,26 @@ TEST(an_upgrade_rewrites_neither_packs_nor_a_long_log, .timeout_sec = 60) {
                         ASSERT_EQ(status_of(&n).older_bytes, store_bytes(store_of(&n)));
                 }
 
-                restart(&n);
-                run(&n, 8 * DAY_SEC);
+                /* The wait goes on across restarts, and ends even without sorting. */
+                n.f.config.sorts_log = !has_policies;
+                for (unsigned day = 0; day < 7; day++) {
+                        restart(&n);
+                        run(&n, DAY_SEC);
+                        if (day == 5)
+                                ASSERT_TRUE(disk_has(&n, 'P'));
+                }
+                ASSERT_EQ(disk_has(&n, 'P'), !has_policies);
                 ASSERT_NOT_NULL(cleaner_grouping(shard_of(&n)->cleaner));
                 for (unsigned i = 0; i < 6 && !has_policies; i++)
                         add_round(&n);
                 clean(&n);
-                ASSERT_LT(status_of(&n).written_bytes, has_policies ? SEGMENT / 4 : SEGMENT);
-                ASSERT_TRUE(disk_has(&n, 'P'));
                 if (has_policies) {
-                        ASSERT_GT(status_of(&n).deleted_age_ms, 8 * DAY_SEC * 1000 - 1000);
-                        purge(&n, n.small, n.n_rounds);
-                        run(&n, WITHIN_SEC);
-                        ASSERT_FALSE(disk_has(&n, 'P'));
+                        ASSERT_EQ(status_of(&n).deleted_age_ms, 0);
                         ASSERT_EQ(status_of(&n).older_bytes, 0);
-                        check_stream(&n);
-                }
+                        ASSERT_EQ(broker_client_read(&n.c, n.stream, 0),
+                                  n.n_rounds * ROUND_BATCHES);
+                } else
+                        ASSERT_LT(status_of(&n).written_bytes, SEGMENT);
                 end(&n);
         }
 }

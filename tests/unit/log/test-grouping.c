@@ -115,6 +115,41 @@ TEST(thousands_of_topics_take_four_groups) {
         ASSERT_EQ(t.n_groups, 4);
 }
 
+TEST(small_topics_use_the_free_slots_and_leave_large_ones_alone) {
+        static struct topics t;
+
+        for (unsigned n_large = 0; n_large <= 4; n_large += 4)
+                for (t.n = 65; t.n <= 1024; t.n += 7) {
+                        unsigned counts[PACK_SLOTS] = {};
+
+                        for (unsigned i = 0; i < t.n; i++)
+                                t.n_bytes[i] = i < n_large
+                                                       ? SEGMENT_BYTES / 7
+                                                       : SEGMENT_BYTES / 7 * (7 - n_large) / t.n;
+                        plan(&t, GROUPING_WIDE);
+                        for (unsigned i = 0; i < t.n; i++)
+                                counts[t.groups[i]]++;
+                        for (unsigned i = 0; i < t.n; i++)
+                                ASSERT_LE(counts[t.groups[i]] * t.n_bytes[i], SEGMENT_BYTES / 4);
+                }
+}
+
+static void describe_alone(void *, struct grouping_item *item) {
+        item->topic = item->partition_id;
+        item->kind = item->partition_id % _GROUPING_KIND_MAX;
+}
+
+TEST(a_hundred_thousand_topics_take_four_groups) {
+        _cleanup_(grouping_done) struct grouping g = {};
+
+        for (uint64_t id = 0; id < 100000; id++)
+                ASSERT_OK(grouping_add(&g, id, 600));
+        ASSERT_OK(grouping_plan(&g,
+                                &(struct grouping_hints){ SEGMENT_BYTES, describe_alone, nullptr },
+                                GROUPING_WIDE));
+        ASSERT_EQ(g.n_groups, 4);
+}
+
 TEST(spans_include_every_partition_and_survive_the_manifest) {
         for (uint64_t seed = 1; seed <= 200; seed++) {
                 _cleanup_(byte_writer_done) struct byte_writer w = {};
@@ -136,6 +171,7 @@ TEST(spans_include_every_partition_and_survive_the_manifest) {
                         extents[p.n_extents++].partition_id = id;
                 }
                 pack_find_spans(&p);
+                p.notes.has_texts = seed % 2;
                 pack_notes_encode(&p.notes, &w);
                 byte_reader_init(&b, w.data, w.size - 1);
                 ASSERT_ERROR(pack_notes_decode(&b, &notes), EBADMSG);
@@ -144,8 +180,9 @@ TEST(spans_include_every_partition_and_survive_the_manifest) {
                 pack_set_notes(&listed, &notes);
 
                 ASSERT_EQ(listed.notes.dead_ms, seed);
+                ASSERT_EQ(listed.notes.has_texts, seed % 2);
                 for (uint64_t id = 0; id < 130; id++)
-                        if (pack_extent(&p, id) || n_runs <= PACK_SPANS_MAX)
+                        if (pack_extent(&p, id) || n_runs + p.notes.has_texts <= PACK_SPANS_MAX)
                                 ASSERT_EQ(pack_may_have(&listed, id), pack_extent(&p, id) != NULL);
         }
 }

@@ -17,8 +17,6 @@
 #include "state/topics/mirrors.h"
 #include "state/topics/topic-configs.h"
 
-/* I2. The clients look for a missing topic at least once a second. */
-#define POLLING_MS INT64_C(5000)
 #define CALL_USEC (5 * USEC_PER_SEC)
 
 static bool has_reader(const struct state *s, const struct partition *p, const char *name) {
@@ -43,19 +41,19 @@ int64_t declared_wait_ms(const struct broker *b, const struct shard *s, const st
         if (!tp || companion_origin(tp->topic->name))
                 return 0;
         if (guess_is_awaited(b, s, p->id, name))
-                return POLLING_MS;
+                return DECLARED_POLLING_MS;
         is_declared = topic_declared_group(tp->topic, name);
         if (is_declared && !has_reader(s->state, p, name))
-                return POLLING_MS;
+                return DECLARED_POLLING_MS;
         if (is_declared || queue_is_active(tp->topic->policy.configs) ||
             has_reader(s->state, p, RESULT_GROUP_DEFAULT))
-                grace_ms = MIN(grace_ms, POLLING_MS);
+                grace_ms = MIN(grace_ms, DECLARED_POLLING_MS);
 
         /* A topic that was created under a clock that was far ahead must not wait until that time. */
         age_ms = shard_now_ms(s) - tp->topic->created_ms;
         if (age_ms >= grace_ms || age_ms <= -grace_ms || lacks_room(b, s, p))
                 return 0;
-        return MIN(grace_ms - age_ms, POLLING_MS);
+        return MIN(grace_ms - age_ms, DECLARED_POLLING_MS);
 }
 
 const char *declared_by(const Drmq__Proto__TopicSetting *setting) {

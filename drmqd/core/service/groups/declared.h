@@ -17,9 +17,13 @@
 #include "drmqd/core/conn/request.h"
 #include "drmqd/core/node/core.h"
 
+/* I2. The clients look for a missing topic at least once a second. */
+#define DECLARED_POLLING_MS INT64_C(5000)
+
 struct topic_draft;
 
-/* Returns 0 if the partition may delete finished jobs, and otherwise the time in ms after which to ask again. */
+/* Returns 0 if the partition may delete finished jobs, and otherwise the time in ms after which to ask again.
+ * If that is less than DECLARED_POLLING_MS, the wait ends then. */
 int64_t declared_wait_ms(const struct broker *b, const struct shard *s, const struct partition *p);
 /* Returns why the settings cannot declare their group for @topic, or NULL. */
 const char *declared_check(const char *topic, Drmq__Proto__TopicSetting *const *settings, size_t n);

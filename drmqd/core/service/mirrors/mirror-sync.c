@@ -364,8 +364,10 @@ static void
 sync_purge(struct sync *x, struct byte_writer *w, const Drmq__Proto__MirrorPartition *m) {
         const struct partition *p = state_partition(x->shard->state, m->partition_id);
 
-        if (p && MIN(m->purge_offset, p->first_offset) > p->policy.purge_offset)
+        if (p && MIN(m->purge_offset, p->first_offset) > p->policy.purge_offset) {
                 policy_write_purge(w, p->id, MIN(m->purge_offset, p->first_offset));
+                policy_write_forget(w, x->shard->events->metadata(x->shard->userdata), p->id);
+        }
 }
 
 /* Returns the name of the last thing that changes, or "". */

@@ -59,6 +59,7 @@ struct cleaner {
 
         /* What is due. */
         uint64_t seen_deletions, seen_erasures;
+        uint64_t erased_index;  /* I12: the last entry that is known to have erased something */
         uint64_t enabled_index; /* I5; 0: not noticed yet */
         bool must_survey;
         usec_t survey_usec;  /* not before */
@@ -81,6 +82,9 @@ struct cleaner {
         struct shard_read barrier; /* a request first waits for earlier deletions */
         bool awaits_barrier;
         int barrier_error;
+        bool awaits_policies; /* cleaner_expect_request() */
+        int policies_error;
+        usec_t policies_usec; /* when that wait ended */
         struct waiter waiter;
         bool is_proposing;
         bool is_reclaiming; /* I11 */
@@ -97,6 +101,7 @@ struct cleaner {
         unsigned n_rewrites; /* of this task, and their live bytes */
         uint64_t rewritten_bytes;
         struct log_scan *scan;
+        uint64_t found_erased_index;
         usec_t probed_usec;        /* deleted_usec and has_erasures when the probe began */
         uint64_t probed_bytes;     /* the size of the segments that it reads */
         uint64_t found_live_bytes; /* what packs would need of that */
@@ -104,6 +109,7 @@ struct cleaner {
 
         /* Sorting. */
         bool is_sorting;                          /* the current rewrite has no other reason */
+        bool sorts_to_delete; /* except for the deleted messages of a pack without a slot */
         bool has_memory, compactor_awaits_memory; /* I10 */
         uint64_t shortened_index; /* sort_shorten_log() has considered the log up to here */
         bool is_log_scattered;    /* at that time */
@@ -136,6 +142,15 @@ int cleaner_check_space(const struct cleaner *c);
 
 /* Whether a task that has made small rewrites may add one of @n_bytes before the old packs are freed. */
 bool cleaner_has_ample_space(const struct cleaner *c, uint64_t n_bytes);
+
+/* cleaner-erase.c (I12) */
+/* These two may run in a job. The second knows only the entries that begin with the purge or the deletion. */
+bool entry_has_job_texts(const struct entry *e);
+bool entry_is_erasure(const struct entry *e);
+/* On shard 0: acts on an erasure that has been applied. */
+void cleaner_erase_metadata(struct cleaner *c);
+/* Unlinks the older checkpoint if the log no longer continues it. Returns false if that has to be repeated. */
+bool cleaner_drop_checkpoint(struct cleaner *c);
 
 /* cleaner-grouping.c */
 void cleaner_describe(void *userdata, struct grouping_item *item);

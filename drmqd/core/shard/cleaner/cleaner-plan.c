@@ -77,20 +77,27 @@ usec_t deleted_wait_usec(usec_t within_usec, bool frees_little) {
                ((frees_little ? WEEK_PERIODS : DAY_PERIODS) - EARLY_PERIODS);
 }
 
-static usec_t deleted_due_usec(const struct pack *p, const struct clean_situation *x) {
+usec_t pack_deleted_left_usec(const struct pack *p, int64_t now_ms, usec_t within_usec) {
         const uint64_t live_bytes = pack_live_bytes(p),
                        dead_bytes = pack_disk_bytes(&p->info) - live_bytes;
         const usec_t wait_usec =
-                deleted_wait_usec(x->within_usec, live_bytes > COPY_RATIO_MAX * dead_bytes);
-        const uint64_t waited_ms = (uint64_t) MAX(x->now_ms - p->notes.dead_ms, INT64_C(0));
+                deleted_wait_usec(within_usec, live_bytes > COPY_RATIO_MAX * dead_bytes);
+        const uint64_t waited_ms = (uint64_t) MAX(now_ms - p->notes.dead_ms, INT64_C(0));
 
-        if (!p->info.slot.is_set || p->notes.dead_ms == 0 || x->is_short)
+        if (p->notes.dead_ms == 0)
+                return USEC_INFINITY;
+        return waited_ms >= wait_usec / USEC_PER_MSEC ? 0 : wait_usec - waited_ms * USEC_PER_MSEC;
+}
+
+static usec_t deleted_due_usec(const struct pack *p, const struct clean_situation *x) {
+        if (p->notes.dead_ms == 0 || x->is_short)
                 return USEC_INFINITY;
         /* Under load, the result soon holds deleted messages again, but the request does not wait for those. */
-        if ((is_requested(p, x) && p->rules_index < x->deleted_index) ||
-            waited_ms >= wait_usec / USEC_PER_MSEC)
+        if (is_requested(p, x) && p->rules_index < x->deleted_index)
                 return 0;
-        return usec_add(x->now_usec, wait_usec - waited_ms * USEC_PER_MSEC);
+        return p->info.slot.is_set
+                       ? usec_add(x->now_usec, pack_deleted_left_usec(p, x->now_ms, x->within_usec))
+                       : USEC_INFINITY;
 }
 
 static usec_t due_usec(const struct pack *p, const struct clean_situation *x, bool is_wasteful) {

@@ -9,8 +9,9 @@
  *    Retention by time would have deleted all of it by then, so uniform retention rewrites nothing. It does
  *    not wait if such packs waste several segments together, or if space is short.
  *  - So is a former segment of which a third is padding, as in a quiet log, even if nothing in it is deleted.
- *  - Any other pack with a slot is rewritten once it has held deleted messages for most of a day, or for most of a week
- *    if that frees little. Both times are multiples of log.clean_within.
+ *  - Any other pack is rewritten once it has held deleted messages for most of a day, or for most of a week
+ *    if that frees little. Both times are multiples of log.clean_within. After an upgrade, all packs without a slot
+ *    can be due together, so cleaner-sort.c chooses those, unless the cleaner was asked.
  *  - A run of small stretches is merged, so that the number of files follows the live bytes. Otherwise a pack with
  *    siblings is rewritten alone.
  *  - Packs that another shard lists too go last, because rewriting them frees nothing yet.
@@ -57,4 +58,6 @@ uint64_t pack_live_bytes(const struct pack *p);
 bool pack_is_sparse(const struct pack *p);
 /* How long deleted messages stay in a file before the cleaner begins to remove them. */
 usec_t deleted_wait_usec(usec_t within_usec, bool frees_little);
+/* How much of that time is left for a pack; USEC_INFINITY if it holds no deleted messages. */
+usec_t pack_deleted_left_usec(const struct pack *p, int64_t now_ms, usec_t within_usec);
 void clean_plan(const struct store *s, const struct clean_situation *x, struct clean_plan *ret);

@@ -3,7 +3,8 @@
  * Decides which packs are rewritten only to sort them by partition, and how fast (I9 and I10 of cleaner.h). In the log
  * and in an adopted segment, the batches of all partitions are interleaved. If they are small, reading one partition
  * brings those of all others from the disk too. A segment is also sorted if it is mixed, which means that its topics
- * should be in separate packs (log/store/grouping.h).
+ * should be in separate packs (log/store/grouping.h). The deleted messages of a pack without a slot are removed under
+ * the same rules, even with log.sort=no.
  */
 #include "drmqd/core/shard/cleaner/cleaner-internal.h"
 
@@ -203,6 +204,17 @@ static bool is_candidate(const struct pack *p) {
                !p->usage.is_corrupt;
 }
 
+/* Whether a pack without a slot has held deleted messages for long enough. It sets the timer if that is yet to come. */
+static bool is_old_and_due(struct cleaner *c, const struct pack *p) {
+        return !p->info.slot.is_set && p->usage.is_known && !p->usage.is_corrupt &&
+               cleaner_grouping(c) &&
+               cleaner_has_come(c,
+                                usec_add(cleaner_now(c),
+                                         pack_deleted_left_usec(p,
+                                                                shard_now_ms(c->shard),
+                                                                c->config.within_usec)));
+}
+
 /* Whether somebody waits for the cleaner, or purged messages do. */
 static bool is_awaited(const struct cleaner *c) {
         return c->status.is_cleaning || c->erase_usec > 0 || !list_is_empty(&c->tasks) ||
@@ -226,22 +238,24 @@ bool sort_choose(struct cleaner *c) {
         unsigned n_examined = 0;
 
         /* The newest pack goes first, because it will be kept longest. */
-        for (size_t i = store->n_packs; i > 0 && c->config.sorts; i--) {
+        for (size_t i = store->n_packs; i > 0; i--) {
                 struct pack *p = store->packs[i - 1];
+                const bool is_due = is_old_and_due(c, p);
 
                 shard_bytes += pack_disk_bytes(&p->info);
-                if (!is_candidate(p))
+                if (!is_due && !(c->config.sorts && is_candidate(p)))
                         continue;
                 if (now >= p->sort_usec) {
                         if (n_examined++ == PACKS_PER_TURN || must_wait(c, p)) {
                                 cleaner_wake(c, usec_add(now, CLEANER_POLL_USEC / 4));
                                 return false;
                         }
-                        if (has_scattered(c, p, shard_bytes) &&
+                        if ((is_due || has_scattered(c, p, shard_bytes)) &&
                             has_room(c,
                                      p->usage.live_bytes,
                                      pack_count_links(c->shard->io, p) > 1)) {
                                 c->plan.at = i - 1;
+                                c->sorts_to_delete = is_due;
                                 c->plan.n_packs = 1;
                                 c->plan.live_bytes = p->usage.live_bytes;
                                 return true;
@@ -258,8 +272,9 @@ void sort_defer(const struct cleaner *c, struct pack *p) {
 }
 
 bool sort_must_stop(const struct cleaner *c) {
-        return c->is_sorting && (!c->config.sorts || c->shard->state->moved.seed ||
-                                 !has_room(c, 0, /* is_held= */ false));
+        return c->is_sorting &&
+               (!(c->config.sorts || c->sorts_to_delete) || c->shard->state->moved.seed ||
+                !has_room(c, 0, /* is_held= */ false));
 }
 
 /* ---- Yielding ---- */

@@ -60,7 +60,7 @@ static bool note_deleted(const struct cleaner *c, struct pack *p, bool is_new) {
         p->notes.dead_ms = is_new && p->info.has_segment && c->log_dead_ms > 0
                                    ? MIN(c->log_dead_ms, now_ms)
                                    : now_ms;
-        return p->info.slot.is_set;
+        return cleaner_grouping(c);
 }
 
 static int survey_commit(struct cleaner_task *t, struct store *next) {
@@ -77,6 +77,9 @@ static int survey_commit(struct cleaner_task *t, struct store *next) {
                         p->usage.is_mixed = cleaner_finds_mixed(c, p);
                         p->usage.is_padded = pack_is_padded(p);
                 }
+                /* The texts may be those of jobs whose messages were in other files. */
+                if (p->notes.has_texts && p->info.first_index <= c->erased_index)
+                        p->usage.must_erase = p->usage.has_deleted = true;
                 has_notes |= note_deleted(c, p, is_new);
                 if (p->usage.dying_usec == 0 && pack_is_sparse(p))
                         p->usage.dying_usec = cleaner_now(c);

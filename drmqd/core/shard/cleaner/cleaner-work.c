@@ -293,7 +293,7 @@ static bool drop_adopted(struct cleaner *c) {
         shard_log_segment(s->log, 0, &g);
         if (!shard_log_is_dropping(s->log)) {
                 if (!g.is_closed || g.last_index > index)
-                        return true;
+                        return cleaner_drop_checkpoint(c);
                 if (s->checkpoint_index >= index)
                         (void) shard_log_drop(s->log, index); /* or the log has failed */
         }
@@ -343,7 +343,7 @@ static int probe_step(struct cleaner_task *t, uint64_t *io_bytes) {
         struct cleaner *c = cleaner_of_work(t);
         const uint64_t n_before = log_scan_bytes_read(c->scan);
 
-        while (!(c->probes_erasures ? c->found_purged : c->found_dead)) {
+        while (!(c->found_dead && (c->found_purged || !c->probes_erasures))) {
                 struct entry e;
                 int r;
 
@@ -355,6 +355,10 @@ static int probe_step(struct cleaner_task *t, uint64_t *io_bytes) {
                         continue;
                 if (r <= 0)
                         return r;
+                if (entry_is_erasure(&e)) {
+                        c->found_erased_index = e.index;
+                        c->found_purged = true;
+                }
                 for (unsigned i = 0; i < e.n_slices; i++)
                         probe_slice(c, e.slices + i);
         }
@@ -372,9 +376,19 @@ static void probe_done(struct cleaner_task *t, int error) {
                 return;
         }
 
+        /* I12. After a restart, only the probe knows of the erasure, and it may have stopped before that entry. */
+        if (c->found_purged && c->erased_index == 0)
+                c->found_erased_index = c->rules_index;
+        if (c->found_erased_index > c->erased_index) {
+                c->erased_index = c->found_erased_index;
+                c->must_survey = true;
+        }
+        c->found_purged |= c->erased_index > shard_log_store(c->shard->log)->last_index;
+
         /* Unless it is asked, the cleaner leaves padding until its segment can be adopted anyway. */
-        if (c->found_dead || (c->status.is_cleaning && c->probes_erasures &&
-                              is_worth_packing(c->probed_bytes, c->found_live_bytes)))
+        if (c->found_dead || c->found_purged ||
+            (c->status.is_cleaning && c->probes_erasures &&
+             is_worth_packing(c->probed_bytes, c->found_live_bytes)))
                 c->flush_index = c->rules_index;
         if (c->found_dead) {
                 c->log_dead_index = c->rules_index;
@@ -427,7 +441,7 @@ static bool try_probe(struct cleaner *c) {
         c->probes_erasures = c->has_erasures;
         c->probed_bytes =
                 used_bytes_after(c->shard->log, shard_log_store(c->shard->log)->last_index);
-        c->found_live_bytes = 0;
+        c->found_live_bytes = c->found_erased_index = 0;
         c->deleted_usec = 0;
         c->has_erasures = c->found_dead = c->found_purged = false;
         return cleaner_start_own(c,

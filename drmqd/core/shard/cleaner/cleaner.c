@@ -24,6 +24,10 @@ const char *cleaner_error_text(int error) {
         if (error == -EAGAIN)
                 return "the shard has no leader, or this replica lags, so recent deletions may be missing";
 
+        if (error == -ETIME)
+                return "messages that are due by their age stay for up to 10 minutes after the leader has started "
+                       "or its clock has jumped; try again later";
+
         if (error == -EMLINK)
                 return "the disk is nearly full, and a local backup holds the files; delete it";
 
@@ -86,6 +90,7 @@ static int copy_rules(const struct state *state, bool may_evict, struct store_ru
         size_t n_held = 0;
         int r;
 
+        rules->has_texts = entry_has_job_texts;
         rules->expiry_horizon_ms = state->policies.expiry_horizon_ms;
         r = store_rules_add_partition(rules, PARTITION_OUTCOMES, 0);
         if (r >= 0)
@@ -313,6 +318,7 @@ static void look(struct cleaner *c) {
         if (s->has_failed || s->is_stopping || s->install || io_job_is_pending(&c->job))
                 return;
 
+        cleaner_erase_metadata(c);
         if (c->phase == CLEANER_SYNCING)
                 save_when_synced(c);
         else if (now < c->pace_usec)
@@ -363,6 +369,10 @@ void cleaner_on_applied(struct cleaner *c) {
 
         compactor_on_applied(c->compactor);
         cleaner_watch_log(c);
+        if (ps->erased_index > c->erased_index) {
+                c->erased_index = ps->erased_index;
+                cleaner_wake(c, 0);
+        }
         if (!ps->is_enabled || (!is_first && ps->n_deletions == c->seen_deletions))
                 return;
 
@@ -411,6 +421,17 @@ void cleaner_request(struct cleaner *c) {
         shard_read_barrier(c->shard, &c->barrier, on_barrier);
 }
 
+void cleaner_expect_request(struct cleaner *c) {
+        c->awaits_policies = true;
+}
+
+void cleaner_resume_request(struct cleaner *c, int error) {
+        c->awaits_policies = false;
+        c->policies_error = error;
+        c->policies_usec = io_now(c->shard->io);
+        cleaner_request(c);
+}
+
 void cleaner_flush(struct cleaner *c) {
         if (c->flush_index == 0)
                 c->flush_index = c->shard->state->index;
@@ -448,9 +469,13 @@ void cleaner_status(const struct cleaner *c, struct cleaner_status *ret) {
         *ret = c->status;
         if (dead_ms < INT64_MAX)
                 ret->deleted_age_ms = (uint64_t) MAX(shard_now_ms(c->shard) - dead_ms, INT64_C(1));
-        ret->is_cleaning |= c->awaits_barrier;
+        ret->is_cleaning |= c->awaits_barrier || c->awaits_policies;
         if (ret->error == 0)
                 ret->error = c->barrier_error;
+        /* The leader applies the policies by itself later. */
+        if (ret->error == 0 &&
+            io_now(c->shard->io) < usec_add(c->policies_usec, RETENTION_DOUBT_USEC))
+                ret->error = c->policies_error;
         ret->is_overdue = c->erase_usec > 0 &&
                           io_now(c->shard->io) > usec_add(c->erase_usec, c->config.within_usec);
 }

@@ -34,6 +34,8 @@
  *      rewrites do without it, and then read small batches one by one.
  *  I11 Leases and acknowledgements take space long before they free any. On a full disk, the log is therefore
  *      flushed every few MiB, and is paced until that is done.
+ *  I12 Checkpoints and other entries repeat the ids and error texts of jobs. A purge or a deletion therefore causes a flush
+ *      even if the log has none of its messages, and a rewrite of the earlier segments that have such texts.
  */
 
 #include "base/list.h"
@@ -117,6 +119,12 @@ void cleaner_check(struct cleaner *c);
 void cleaner_on_applied(struct cleaner *c);
 /* Frees now what is worth freeing, without the usual delays: drmqctl clean. */
 void cleaner_request(struct cleaner *c);
+/* The status shows a request from now on, while the leader applies the policies that are due. */
+void cleaner_expect_request(struct cleaner *c);
+/* Ends that wait with cleaner_request(). @error: why some policies were not applied, for the status; or 0. */
+void cleaner_resume_request(struct cleaner *c, int error);
+/* Whether the Raft log still has the entry that last erased something (I12). */
+bool cleaner_is_erasing(const struct cleaner *c);
 /* Whether cleaning a shard that has no store yet would free at least @min_bytes of padding. It is an estimate,
  * and takes time in proportion to the number of partitions and segments. */
 bool cleaner_finds_padding(const struct cleaner *c, uint64_t min_bytes);

@@ -13,6 +13,8 @@
 struct tally {
         const struct partition *partition;
         uint64_t n_messages, n_bytes;
+        uint64_t topic; /* as in struct grouping_item */
+        bool is_grown, is_due;
 };
 
 /* ---- Reports ---- */
@@ -65,7 +67,7 @@ static bool is_wanted(const struct compactor *k) {
 
         for (unsigned i = 0; i < k->n_reports; i++)
                 index = MAX(index, k->reports[i].wanted_index);
-        return index > 0 && index >= k->shard->state->policies.compact_index;
+        return index > 0 && index >= k->shard->state->policies.compact_all_index;
 }
 
 /* ---- Counting ---- */
@@ -142,33 +144,105 @@ static uint64_t max_wait_ms(const struct partition *p) {
         return max_ms == 0 ? UINT64_MAX : max_ms - MIN(max_ms, 2 * partition_min_lag_ms(p));
 }
 
-static bool is_dirty_enough(const struct compactor *k, const struct tally *tallies, size_t n) {
-        const usec_t within_usec = k->cleaner->config.within_usec;
-        const usec_t waited_usec = io_now(k->shard->io) - k->dirty_usec;
-        const uint64_t dirty_bytes = k->status.dirty_bytes;
-        const struct store *store = shard_log_store(k->shard->log);
-        uint64_t clean_bytes = 0;
+static uint64_t deadline_ms(const struct compactor *k, const struct partition *p) {
+        return MIN(max_wait_ms(p),
+                   MAX(k->cleaner->config.within_usec / USEC_PER_MSEC, tombstone_ms(p)));
+}
 
-        for (const struct tally *t = tallies; t < tallies + n; t++) {
-                const struct partition *p = t->partition;
-                const struct horizons *h = &p->policy.horizons;
-                const uint64_t end = MIN(store_next_offset(store, p->id), p->next_offset);
-                uint64_t stored_dirty_bytes = 0;
+static bool is_dirty(const struct partition *p) {
+        return partition_compactable(p).offset > p->policy.horizons.offset;
+}
 
-                if (partition_compactable(p).offset == h->offset)
-                        continue;
-                if (waited_usec / USEC_PER_MSEC >= max_wait_ms(p))
-                        return true;
-                if (waited_usec >= within_usec && waited_usec / USEC_PER_MSEC >= tombstone_ms(p))
-                        return true;
-                if (end > MAX(h->offset, p->first_offset))
-                        stored_dirty_bytes =
-                                MAX(partition_bytes_below(p, end), h->n_bytes) - h->n_bytes;
-                clean_bytes += t->n_bytes - MIN(t->n_bytes, stored_dirty_bytes);
+static uint64_t dirty_bytes(const struct partition *p) {
+        return partition_compactable(p).n_bytes - p->policy.horizons.n_bytes;
+}
+
+/* The size of the partition below its horizon. */
+static uint64_t clean_bytes(const struct compactor *k, const struct tally *t) {
+        const struct partition *p = t->partition;
+        const struct horizons *h = &p->policy.horizons;
+        const uint64_t end =
+                MIN(store_next_offset(shard_log_store(k->shard->log), p->id), p->next_offset);
+
+        if (end <= MAX(h->offset, p->first_offset))
+                return t->n_bytes;
+        return t->n_bytes -
+               MIN(t->n_bytes, MAX(partition_bytes_below(p, end), h->n_bytes) - h->n_bytes);
+}
+
+static usec_t waited_usec(const struct compactor *k, const struct partition *p) {
+        return usec_sub(cleaner_now(k->cleaner), p->policy.horizons.dirty_usec);
+}
+
+static int topic_compare(const void *left, const void *right) {
+        const struct tally *a = left, *b = right;
+
+        return CMP(a->topic, b->topic) ?: CMP(a->partition->id, b->partition->id);
+}
+
+/* Sorts the tallies by topic, and sets is_grown for the dirty partitions. Returns whether the grown topics are due. */
+static bool find_grown(const struct compactor *k, struct tally *tallies, size_t n) {
+        const struct grouping_hints *hints = cleaner_grouping(k->cleaner);
+        uint64_t grown_bytes = 0;
+        bool is_due = shard_log_is_below_reserve(k->shard->log);
+
+        for (size_t i = 0; hints && i < n; i++) {
+                struct grouping_item item = { .partition_id = tallies[i].partition->id };
+
+                hints->describe(hints->userdata, &item);
+                tallies[i].topic = item.topic;
         }
-        return !k->has_work && dirty_bytes >= clean_bytes &&
-               (dirty_bytes >= k->cleaner->segment_bytes || waited_usec >= within_usec / 2 ||
-                shard_log_is_below_reserve(k->shard->log));
+        qsort(tallies, n, sizeof(*tallies), topic_compare);
+
+        for (struct tally *t = tallies, *end = t; t < tallies + n; t = end) {
+                uint64_t n_dirty = 0, n_clean = 0;
+
+                for (; end < tallies + n && end->topic == t->topic; end++)
+                        if (is_dirty(end->partition)) {
+                                n_dirty += dirty_bytes(end->partition);
+                                n_clean += clean_bytes(k, end);
+                        }
+                if (n_dirty < n_clean)
+                        continue;
+                grown_bytes += n_dirty;
+                for (; t < end; t++) {
+                        t->is_grown = is_dirty(t->partition);
+                        is_due |= t->is_grown && waited_usec(k, t->partition) >=
+                                                         k->cleaner->config.within_usec / 2;
+                }
+        }
+        return is_due || grown_bytes >= k->cleaner->segment_bytes;
+}
+
+/* Moves the horizons that are due. */
+static void
+write_due(const struct compactor *k, struct tally *tallies, size_t n, struct byte_writer *w) {
+        const struct shard *s = k->shard;
+        const bool takes_grown = !k->has_work && find_grown(k, tallies, n);
+        uint64_t end_ms = 0; /* the deadlines below this are due */
+        size_t n_dirty = 0, n_due = 0;
+
+        for (struct tally *t = tallies; t < tallies + n; t++)
+                if (is_dirty(t->partition) &&
+                    waited_usec(k, t->partition) / USEC_PER_MSEC >= deadline_ms(k, t->partition))
+                        end_ms = MAX(end_ms, deadline_ms(k, t->partition) + 1);
+        for (struct tally *t = tallies; t < tallies + n; t++) {
+                t->is_due = is_dirty(t->partition) &&
+                            ((takes_grown && t->is_grown) || deadline_ms(k, t->partition) < end_ms);
+                n_dirty += is_dirty(t->partition);
+                n_due += t->is_due;
+        }
+
+        if (n_due == 0)
+                return;
+        if (n_due == n_dirty || !s->events->metadata ||
+            s->events->metadata(s->userdata)->cluster.feature_level < FEATURE_LEVEL_COMPACT_ONE) {
+                horizons_write_compact(w);
+                return;
+        }
+        for (const struct tally *t = tallies; t < tallies + n && w->size < OPS_BYTES_MAX; t++)
+                if (t->is_due)
+                        horizons_write_compact_one(w, t->partition->id);
 }
 
 /* Returns how long ago the log's time was @time_ms. If a clock has been ahead, that time can stay in the
@@ -242,8 +316,10 @@ static bool decide(const struct compactor *k, uint64_t trusted_ms, struct byte_w
 
         for (size_t i = 0; i < n && w->size < OPS_BYTES_MAX; i++)
                 write_aged(k->shard, tallies[i].partition, trusted_ms, w);
-        if (k->is_dirty && (is_wanted(k) || is_dirty_enough(k, tallies, n)))
+        if (k->is_dirty && is_wanted(k))
                 horizons_write_compact(w);
+        else if (k->is_dirty)
+                write_due(k, tallies, n, w);
         write_tombstones(k, tallies, n, trusted_ms, w);
         return has_counts;
 }
@@ -258,6 +334,10 @@ bool compactor_foresee(struct compactor *k) {
 
 bool compactor_is_due(const struct compactor *k) {
         return k->is_due;
+}
+
+void compactor_hurry(struct compactor *k) {
+        k->is_due = true;
 }
 
 void compactor_decide(struct compactor *k, uint64_t trusted_ms, struct byte_writer *ops) {

@@ -22,10 +22,9 @@ struct compactor {
         bool has_marks;       /* a tombstone horizon has yet to move */
         bool has_work;        /* this replica has not reached a horizon */
         bool needs_flush;     /* messages below a horizon are still in the Raft log */
-        usec_t dirty_usec;    /* since when is_dirty has been true under… */
-        uint64_t dirty_index; /* …this compact_index */
 
         uint64_t request_index; /* compactor_request(); 0: none */
+        bool was_replaced;      /* by an installation, since the last survey */
         uint64_t flush_index;   /* the next pass waits until the store has this entry; 0: none */
         struct compaction *pass;
         struct cleaner_task task;

@@ -58,8 +58,8 @@ static bool is_behind(const struct compactor *k, const struct partition *p, uint
                done.tombstone_offset < MIN(tombstone_horizon(p), done.compacted_offset);
 }
 
-static void survey_partition(struct compactor *k, const struct partition *p) {
-        const struct horizons *h = &p->policy.horizons;
+static void survey_partition(struct compactor *k, struct partition *p) {
+        struct horizons *h = &p->policy.horizons;
         const uint64_t done = progress_of(k, p).compacted_offset;
         const struct size_mark end = partition_compactable(p);
         const uint64_t lag_ms =
@@ -71,6 +71,7 @@ static void survey_partition(struct compactor *k, const struct partition *p) {
         k->status.dirty_bytes += end.n_bytes - h->n_bytes;
         k->status.n_pending += h->offset - MIN(h->offset, done);
         k->is_dirty |= end.offset > h->offset;
+        h->dirty_usec = end.offset > h->offset ? h->dirty_usec ?: cleaner_now(k->cleaner) : 0;
         k->has_marks |= h->mark_index > 0;
         k->has_work |= is_behind(k, p, h->offset);
         k->needs_flush |= MAX(done, stored_horizon(k, p)) < h->offset;
@@ -81,9 +82,10 @@ static void survey_partition(struct compactor *k, const struct partition *p) {
 void compactor_survey(struct compactor *k) {
         const struct state *state = k->shard->state;
 
-        if (!k->is_dirty || k->dirty_index != state->policies.compact_index)
-                k->dirty_usec = io_now(k->shard->io);
-        k->dirty_index = state->policies.compact_index;
+        /* A checkpoint does not show whether the leader has served the request. */
+        if (k->was_replaced && k->request_index > 0)
+                k->request_index = state->index;
+        k->was_replaced = false;
         k->compacted_index = state->index;
         k->status.dirty_bytes = k->status.n_pending = k->lag_ms = 0;
         k->is_dirty = k->has_young = k->has_marks = k->has_work = k->needs_flush = false;
@@ -94,7 +96,7 @@ void compactor_survey(struct compactor *k) {
 }
 
 uint64_t compactor_wanted_index(const struct compactor *k) {
-        return k->is_dirty && k->shard->state->policies.compact_index <= k->request_index
+        return k->is_dirty && k->shard->state->policies.compact_all_index <= k->request_index
                        ? k->request_index
                        : 0;
 }
@@ -287,6 +289,7 @@ void compactor_check(struct compactor *k) {
 void compactor_yield(struct compactor *k) {
         end_pass(k, -ECANCELED);
         k->compacted_index = k->flush_index = 0;
+        k->was_replaced = true;
         compactor_wake(k, poll_usec(k));
 }
 

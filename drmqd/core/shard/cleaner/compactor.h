@@ -6,10 +6,11 @@
  * (state/topics/horizons.h) to the store, hands passes (log/store/compaction.h) to the cleaner, and reports its progress
  * to the other members. On the leader it also decides when the horizons move; the enforcer logs that.
  *
- * The compaction horizons of all partitions move together, because the partitions share files. They move
- * when the messages above them are as large as those below, and either fill a segment or have waited for
- * half of log.clean_within. Otherwise they move after the tombstone retention or log.clean_within,
- * whichever is longer, or after a maximum compaction lag. Messages within a minimum lag do not count.
+ * A topic is *grown* if the messages above its compaction horizons are as large as those below. The horizons of all grown
+ * topics move when those messages fill a segment, or some have waited for half of log.clean_within. Any horizon also moves
+ * after its *deadline*: the tombstone retention or log.clean_within, whichever is longer, or a maximum compaction lag.
+ * Those with the same or a shorter deadline move with it, because small topics share files. Messages within a minimum
+ * lag do not count. Below FEATURE_LEVEL_COMPACT_ONE, all horizons move if any does.
  *
  *  I1  A tombstone horizon moves only if every member, learners included, has reported that it has
  *      compacted past it.
@@ -61,6 +62,8 @@ bool compactor_report(const struct compactor *k, struct compactor_report *ret);
 void compactor_on_report(struct compactor *k, const struct compactor_report *report);
 /* On the leader: whether compactor_decide() is likely to write something. */
 bool compactor_is_due(const struct compactor *k);
+/* Makes the next compactor_decide() examine the partitions, whatever was foreseen. */
+void compactor_hurry(struct compactor *k);
 /* Writes the operations that are due. @trusted_ms: the longest age that the clock can be trusted for. */
 void compactor_decide(struct compactor *k, uint64_t trusted_ms, struct byte_writer *ops);
 void compactor_status(const struct compactor *k, struct compactor_status *ret);

@@ -342,6 +342,69 @@ int run_stream_thin(struct run_stream *t, uint64_t period_ms, uint64_t *n_droppe
         return 0;
 }
 
+/* ---- Purges ---- */
+
+static bool has_purged_texts(const struct run_chunk *c, uint64_t end) {
+        struct run_record r = {};
+        struct byte_reader b;
+
+        byte_reader_init(&b, c->data, c->size);
+        while (c->min_offset < end && run_chunk_next(c, &b, &r))
+                if (r.offset < end && r.id.n + r.origin.n + r.error.n > 0)
+                        return true;
+        return false;
+}
+
+/* Adds the records of @from to the end of @t. They can take more space than before, because a text that was stored as a
+ * position in a removed one is now written in full. */
+static int copy_purged(struct run_stream *t, const struct run_chunk *from, uint64_t end) {
+        struct run_chunk *c = nullptr;
+        struct run_record r = {};
+        struct byte_reader b;
+
+        byte_reader_init(&b, from->data, from->size);
+        /* I3: only a corrupt record has larger texts. */
+        while (run_chunk_next(from, &b, &r) &&
+               r.worker.n + r.id.n + r.origin.n + r.error.n <= RECORD_BYTES_MAX / 8 * 7) {
+                if (r.offset < end)
+                        r.id = r.origin = r.error = (struct run_text){};
+                if (!c || c->size >= CHUNK_BYTES) {
+                        const uint64_t first_stamp = c ? r.stamp : from->first_stamp;
+
+                        c = chunk_new(t, 0);
+                        if (!c)
+                                return -ENOMEM;
+                        c->first_stamp = first_stamp;
+                        c->ends = from->ends & REDUCED_BIT;
+                }
+                summarize(c, &r, r.ended_ms);
+                if (!add_record(t, c, &r))
+                        return -ENOMEM;
+                c = last_chunk(t);
+        }
+        return 0;
+}
+
+/* Only the last chunk can grow, so each chunk in turn moves to the end, or is copied there. */
+int run_stream_purge(struct run_stream *t, uint64_t end) {
+        size_t n = 0;
+
+        LIST_FOREACH(&t->chunks, c, struct run_chunk, link)
+                n++;
+        for (; n > 0; n--) {
+                struct run_chunk *c = list_entry(t->chunks.next, struct run_chunk, link);
+
+                if (!has_purged_texts(c, end)) {
+                        list_remove(&c->link);
+                        list_append(&t->chunks, &c->link);
+                } else if (copy_purged(t, c, end) < 0)
+                        return -ENOMEM;
+                else
+                        run_stream_remove(t, c);
+        }
+        return 0;
+}
+
 /* ---- Packed steps. Each takes about 30 bytes, where a chunk of its own takes over 200. ---- */
 
 bool run_chunk_next_step(const struct run_chunk *c, size_t *position, struct run_step *ret) {

@@ -152,6 +152,21 @@ static int history_trim(struct run_history *h) {
         return 0;
 }
 
+int run_history_purge(struct run_history *h, uint64_t partition_id, uint64_t end) {
+        const struct run_key key = { .partition_id = partition_id, .group = "" };
+        int r = 0;
+
+        for (struct run_series *x = series_of(map_find_ge(&h->series, &key));
+             r >= 0 && x && x->key.partition_id == partition_id;
+             x = series_of(map_next(&x->by_key))) {
+                h->n_bytes -= run_series_bytes(x);
+                r = run_stream_purge(x->streams + RUNS_PASSED, end)
+                            ?: run_stream_purge(x->streams + RUNS_FAILED, end);
+                h->n_bytes += run_series_bytes(x);
+        }
+        return r >= 0 && h->n_bytes > h->limits.max_bytes ? history_trim(h) : r;
+}
+
 static uint64_t append_ms_of(const struct groups *gs) {
         return MIN((uint64_t) MAX(CONTAINER_OF(gs, struct state, groups)->time_ms, INT64_C(0)),
                    RUN_NUMBER_MAX);

@@ -152,6 +152,8 @@ bool run_chunk_is_reduced(const struct run_chunk *c);
 void run_stream_remove(struct run_stream *t, struct run_chunk *c);
 /* Drops the first chunk that is not reduced, except for the slowest runs of its period. Returns 0 or -ENOMEM. */
 int run_stream_thin(struct run_stream *t, uint64_t period_ms, uint64_t *n_dropped);
+/* Removes the ids, origins and error texts from the records of the offsets below @end. Returns 0 or -ENOMEM. */
+int run_stream_purge(struct run_stream *t, uint64_t end);
 /* Packs the steps into reduced chunks. With a @now_ms, it also merges the older ones. Returns 0 or -ENOMEM. */
 int run_stream_pack(struct run_stream *t, uint64_t step_ms, uint64_t now_ms);
 
@@ -172,6 +174,8 @@ void run_history_begin_entry(struct groups *gs);
 /* Records the unfinished messages of @first..@last. Call it after their failures have been stored. */
 int run_history_add(const struct lease *l, uint64_t first, uint64_t last, enum run_end end);
 void run_history_forget(struct run_history *h, uint64_t partition_id);
+/* Calls run_stream_purge() for the records of a partition. */
+int run_history_purge(struct run_history *h, uint64_t partition_id, uint64_t end);
 /* Reduces the history to @goal bytes, unless the notes alone are too large (history-shares.c). */
 int run_history_reduce(struct run_history *h, uint64_t goal);
 bool run_history_is_used(const struct state *s);

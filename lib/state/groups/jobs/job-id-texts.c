@@ -87,6 +87,20 @@ void job_id_text_remove(struct job_ids *x, struct job_table *t, uint64_t offset)
         packed_map_remove(&t->id_texts, p->key);
 }
 
+void job_id_texts_purge(struct job_ids *x, uint64_t partition_id, uint64_t end) {
+        struct job_table *t = job_table_find(x, partition_id);
+
+        for (const struct job_record *r = job_record_from(t, 0); r && r->offset < end;
+             r = job_record_from(t, r->offset + 1)) {
+                const struct job_run *run = r->runs;
+
+                while (run && run->last < end)
+                        run = run->next;
+                if (!run)
+                        job_id_text_remove(x, t, r->offset);
+        }
+}
+
 const struct job_record *
 job_record_named(const struct job_ids *x, uint64_t partition_id, uint64_t offset) {
         const struct job_record *r = job_record_at(x, partition_id, offset);

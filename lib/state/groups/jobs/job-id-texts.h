@@ -25,6 +25,9 @@ void job_id_texts_init(struct job_table *t);
 struct run_text job_id_text_at(const struct job_table *t, uint64_t offset);
 void job_id_text_remove(struct job_ids *x, struct job_table *t, uint64_t offset);
 
+/* Removes the ids of the jobs below @end, unless a retry of the job is not below it. */
+void job_id_texts_purge(struct job_ids *x, uint64_t partition_id, uint64_t end);
+
 /* Adds an item, unless @id is empty. */
 void job_id_text_encode(struct byte_writer *items, uint64_t offset, struct run_text id);
 /* Writes the operation, unless there are no items. It follows their records. Malformed items have no effect. */
