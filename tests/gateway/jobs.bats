@@ -95,17 +95,30 @@ has_dead() {
         problem 404
 }
 
-@test "a position that is also an id gets a warning" {
+@test "an offset that is also the id of another job is rejected" {
         drmq-send numbers --id 1 a
         drmq-send numbers --id 7 b
-        http GET '/topics/numbers/jobs/find?job=1'
-        replies 200 '.job == "0:1" and (.warnings[0] | test("id of job 0:0"))'
-        http GET '/topics/numbers/jobs/find?job=7'
-        replies 404 '.warnings[0] | test("id:7")'
-        http POST /topics/numbers/jobs/cancel -d '{"jobs":[1,"7",0,"id:1"]}'
-        replies 200 '.warnings | length == 2'
-        http POST /topics/numbers/jobs/cancel -d '{"jobs":[0]}'
-        replies 200 'has("warnings") | not'
+        for job in 1 7; do
+                http GET "/topics/numbers/jobs/find?job=$job"
+                problem 400 "Write id:$job for that job, or 0:$job for the position"
+        done
+        http POST /topics/numbers/jobs/cancel -d '{"jobs":[0,1]}'
+        problem 400 'id of job 0:0'
+        http POST /topics/numbers/jobs/cancel -d '{"jobs":[0,"0:1"]}'
+        replies 200 '[.results[].job] == ["0:0", "0:1"]'
+}
+
+@test "only a request with a new Drmq-Send-Key takes the id of a cancelled job, in the order of its messages" {
+        send() { http POST /topics/again/produce -H 'Content-Type: application/json' -d "$@"; }
+        drmqctl topics create again --partitions 1 --cleanup acked --group g
+        send '{"dedup_id":"a","value":"x"}' -H 'Drmq-Send-Key: first'
+        drmqctl jobs cancel again a
+        send '{"dedup_id":"a","value":"x"}' -H 'Drmq-Send-Key: first'
+        replies 200 '.duplicate and .offset == 0'
+        send '{"dedup_id":"a","value":"x"}'
+        replies 200 '.duplicate and .offset == 0'
+        send '[{"dedup_id":"b","value":"x"},{"dedup_id":"a","value":"x"},{"dedup_id":"c","value":"x"}]' -H 'Drmq-Send-Key: next'
+        replies 200 '[.results[] | .duplicate // .offset] == [1, 2, 3]'
 }
 
 @test "an Idempotency-Key tells a repeated request from a reused id" {

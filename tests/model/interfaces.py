@@ -26,6 +26,8 @@ class Rejected(Violation):
     def __init__(self, status: int, text: object) -> None:
         super().__init__(f"Rejected with {status}: {text}")
         self.reason = {403: "denied", 404: "not-found", 409: "stale", 413: "large", 507: "full"}.get(status, "other")
+        if status == 400 and "also the id of job" in str(text):
+            self.reason = "ambiguous"
 
 
 class Delivery(NamedTuple):
@@ -94,10 +96,11 @@ class Interface:
 class Http(Interface):
     name = "http"
 
-    def call(self, user: str, method: str, path: str, body: object = None, key: str | None = None) -> Any:
-        headers = {"Authorization": f"Bearer {self.cluster.tokens[user]}"} | present(**{"Idempotency-Key": key})
+    def call(self, user: str, method: str, path: str, body: object = None, key: str | None = None,
+             has_token: bool = False) -> Any:
+        headers = {"Authorization": f"Bearer {self.cluster.tokens[user]}"}
+        headers |= present(**{"Idempotency-Key": key, "Drmq-Send-Key": has_token and uuid.uuid4().hex})
         status, reply = self.request(method, path, body, headers)
-        self.warning = reply and reply.get("warnings")
         if status >= 300:
             raise Rejected(status, f"{method} {path}: {reply}")
         return reply
@@ -117,12 +120,13 @@ class Http(Interface):
 
     def send(self, queue: Queue, job: Job, patience: float = LIMIT) -> tuple[Position | None, bool | None]:
         path = f"/topics/{queue}/produce" + "?dedup_until=finished" * job.until_finished
-        reply = self.call(job.user, "POST", path, self.message(job), self.key(job))
+        reply = self.call(job.user, "POST", path, self.message(job), self.key(job), job.has_token)
         return (reply["partition"], reply["offset"]), "duplicate" in reply
 
     def send_many(self, queue: Queue, jobs: list[Job]) -> list[tuple[Position, bool]]:
         path = f"/topics/{queue}/produce" + "?dedup_until=finished" * jobs[0].until_finished
-        rows = self.call(jobs[0].user, "POST", path, [self.message(job) for job in jobs], self.key(jobs[0]))["results"]
+        first, messages = jobs[0], [self.message(job) for job in jobs]
+        rows = self.call(first.user, "POST", path, messages, self.key(first), first.has_token)["results"]
         return [((row["partition"], row["offset"]), "duplicate" in row) for row in rows]
 
     def send_batch(self, user: str, queue: Queue, batch: Batch) -> str:
@@ -297,7 +301,8 @@ class Tools(Interface):
               "has ended": 409, "no job": 404, "No job": 404}
 
     def call(self, user: str, *command: Any, statuses: tuple[int, ...] = (0,)) -> str:
-        done = self.cluster.tool(user, *command)
+        # 0:1 may also be an id, which drmqctl would reject.
+        done = self.cluster.tool(user, *("00:1" if word == "0:1" else word for word in command))
         self.warning, self.status = done.stderr, done.returncode
         if done.returncode and not (done.returncode in statuses and done.stdout):
             known = (status for text, status in self.ERRORS.items() if text in done.stderr)

@@ -39,7 +39,7 @@ ids = st.sampled_from(["x", "x", "x", "1", "2", "0:1", "id:x"])
 options = st.fixed_dictionaries(dict(
     user=st.sampled_from([ADMIN, *USERS]), id=st.none() | ids, until_finished=st.sampled_from([False, True, True]),
     key=st.sampled_from([None, "a", "a", "d", "f"]), priority=st.sampled_from([0, 0, 0, 1, 3]), delay=seldom,
-    keep_result=st.booleans(), replace=seldom, max_wait=seldom))
+    keep_result=st.booleans(), replace=seldom, max_wait=seldom, has_token=st.sampled_from([True, True, False])))
 forms = st.sampled_from(["position", "id", "old position", "number"])
 
 
@@ -228,9 +228,10 @@ class Machine(RuleBasedStateMachine):
     def create(self, queue: Queue) -> None:
         queue.is_declared = self.declares
         self.do(self.creator, "create", ADMIN, queue, self.cleanup)
-        if queue.shares_ids:
-            self.history.append(f"({queue} shares its ids)")
-            self.http.call(ADMIN, "PATCH", f"/topics/{queue}/settings", {"dedup_scope": "topic"})
+        self.history += [f"({queue} shares its ids)"] * queue.shares_ids
+        if queue.shares_ids != (self.cleanup == "acked") or self.creator == "sqs":  # a new queue shares them by default
+            scope = "topic" if queue.shares_ids else "user"
+            self.http.call(ADMIN, "PATCH", f"/topics/{queue}/settings", {"dedup_scope": scope})
             self.cluster.await_metadata()
         if queue.is_declared:
             waiting.until(lambda: self.join(queue), LIMIT)
@@ -308,6 +309,7 @@ class Machine(RuleBasedStateMachine):
             job.key, job.delay, job.priority = job.key or ("a" if name == "sqs" else None), False, 0
         job.replace &= bool(job.id) and not is_fifo(self.queues[0])
         job.max_wait &= job.replace
+        job.has_token |= name != "http"
         job.until_finished &= bool(job.id) and not job.replace
         if job.id and any(self.is_undefined(queue, job) for queue in self.queues):
             job.id = job.name
@@ -353,7 +355,7 @@ class Machine(RuleBasedStateMachine):
     def send_many(self, name: str, q: int, many: list[dict[str, Any]], is_lost: bool) -> None:
         """All jobs have an id, or none. A repeated id keeps its key, because partitions have no common order."""
         queue, first = self.queues[q], many[0]
-        shared = {option: first[option] for option in ("user", "until_finished", "replace")}
+        shared = {option: first[option] for option in ("user", "until_finished", "replace", "has_token")}
         jobs = [self.new_job(name, one | shared | {"id": first["id"] and (one["id"] or "x")}) for one in many]
         for job in jobs:
             job.key = next(other for other in jobs if other is job or job.id and other.id == job.id).key
@@ -378,6 +380,16 @@ class Machine(RuleBasedStateMachine):
             self.compare()
             if then and earlier.has_letter:
                 self.change_letters("http" if index % 2 else "tools", then, ADMIN, queue)
+
+    @step(2, name=via("id"), q=queues, index=indexes, options=options, is_lost=seldom)
+    def cancel_and_send_again(self, name: str, q: int, index: int, options: dict[str, Any], is_lost: bool) -> None:
+        queue = self.queues[q]
+        if earlier := pick([job for job in queue.having(*WAITING) if job.id], index):
+            same("The result", self.do("http", "cancel", ADMIN, queue, earlier.address), queue.cancel(earlier))
+            again = {"user": earlier.user, "id": earlier.id, "until_finished": False, "replace": False}
+            job = self.new_job(name, options | again)
+            stored = self.send_job(name, queue, job, is_lost and name in gaps.having("lost_response"))
+            self.counts["jobs", "stored after a cancellation" if stored is job else "dropped after a cancellation"] += 1
 
     @step(4, name=via("replace"), q=queues, index=indexes, options=options, is_taken=st.booleans(), is_lost=seldom)
     def replace(self, name: str, q: int, index: int, options: dict[str, Any], is_taken: bool, is_lost: bool) -> None:
@@ -758,6 +770,9 @@ class Machine(RuleBasedStateMachine):
         else:
             text = "%d:%d" % job.earlier_positions[0] if form == "old position" and job.earlier_positions \
                 else job.address
+        if queue.is_ambiguous(user, text):
+            same(f"The response to the ambiguous {text}", self.attempt(name, "cancel", user, queue, text), "ambiguous")
+            text = f"0:{text}"
         return text, queue.find(user, text)
 
     def check_job(self, name: str, operation: str, user: str, queue: Queue, text: Any, job: Job | None) -> None:
@@ -869,8 +884,6 @@ class Machine(RuleBasedStateMachine):
         text, job = self.target(name, user, queue, queue.having(*states), index, form)
         with self.losing(is_lost and name in gaps.having("lost_response")) as also:
             reply = self.attempt(name, operation, user, queue, text, also=also)
-        if job and text in ("1", "2") and queue.with_id(user, text) not in (None, job):
-            require(self.interfaces[name].warning, f"{text} is also the id of another job, but there is no warning")
         if not job:
             return same("The result", reply, "not-found", "not-dead", False)
         was_unfinished = job.state in UNFINISHED

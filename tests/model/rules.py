@@ -54,6 +54,7 @@ class Job:
     keep_result: bool = False
     replace: bool = False
     max_wait: bool = False  # so short that it ends the delay at once
+    has_token: bool = True  # its sender can tell a new send from a repetition
 
     state: str = "ready"
     position: Position | None = None
@@ -91,6 +92,10 @@ class Job:
     @property
     def attempts(self) -> int:
         return self.failures + (self.state in ("running", "done"))
+
+    def is_abandoned(self) -> bool:
+        """It was cancelled or has expired before its first attempt. A release or a snooze uses no attempt."""
+        return self.state in ("cancelled", "expired") and not self.failures and not self.earlier_positions
 
     def precedes(self, other: "Job") -> bool:
         """The highest priority goes first, and within it the oldest job."""
@@ -184,9 +189,13 @@ class Queue:
         """Returns the job that makes this one a duplicate. Each sender has its own ids.
 
         If all jobs with the id have finished, it is the one that was sent last, even if another was retried since.
+        A send with a token takes the id from an abandoned job, unless an earlier job with it has finished.
         """
-        sent = (other for other in reversed(self.jobs) if other.id == job.id and self.have_one_sender(other, job))
-        earlier = self.unfinished_with_id(job) or next(sent, None) if job.id else None
+        sent = [other for other in reversed(self.jobs) if other.id == job.id and self.have_one_sender(other, job)]
+        earlier = self.unfinished_with_id(job) or next(iter(sent), None) if job.id else None
+        is_unused = all(other.is_abandoned() or other.state == "replaced" for other in sent)
+        if earlier and earlier.is_abandoned() and is_unused and job.has_token:
+            return None
         if job.replace or earlier and earlier.state not in UNFINISHED and job.until_finished:
             return None
         return earlier
@@ -263,10 +272,14 @@ class Queue:
         return newest and self.ids.get((self.sender(user), id), newest).newest()
 
     def find(self, user: str, text: str) -> Job | None:
-        """Text that looks like a position is one, even if it is also an id. The prefix id: marks an id."""
+        """Text that looks like a position is one, unless it is ambiguous. The prefix id: marks an id."""
         if match := re.fullmatch(r"(?:(\d+):)?(\d+)", text):
             return self.at((int(match[1] or 0), int(match[2])))
         return self.with_id(user, text.removeprefix("id:"))
+
+    def is_ambiguous(self, user: str, text: str) -> bool:
+        """An offset alone is rejected if it is also the id of another job."""
+        return text.isdigit() and self.with_id(user, text) not in (None, self.find(user, text))
 
     # Working
 

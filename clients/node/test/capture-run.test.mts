@@ -59,6 +59,18 @@ test("it throws a failure, or retries the job", async (t) => {
   assert.deepEqual([ran.at(-1)?.args, capture.errors.length], [[["failure", "failed", new Date(2)]], 2]);
 });
 
+test("a cancelled job frees its id, unless one with it has run", async (t) => {
+  const capture = start(t);
+  const task = note.options({ id: "a" });
+  assert.ok(await (await task.send(1)).cancel());
+  const second = await task.send(2);
+  await capture.run();
+  assert.equal(await second.result(), 2);
+  assert.ok(await (await task.options({ untilFinished: true }).send(3)).cancel());
+  await task.send(4);
+  assert.deepEqual(await capture.run(), []);
+});
+
 test("it applies ids, and keeps results", async (t) => {
   const capture = start(t);
   await note.options({ id: "a" }).send("forgotten");

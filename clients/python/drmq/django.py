@@ -119,7 +119,7 @@ def reporting_loss(task: str, id: str) -> Iterator[None]:
 
 
 def snapshot(job: NewJob) -> NewJob:
-    """Returns a copy with an id, which the caller can no longer change. An invalid job fails here, before the commit."""
+    """Returns a copy with an id, which the caller can no longer change. An invalid job fails before the commit."""
     sending.check(job)
     value = message_of(job, job.id is not None)["value"]
     sending.check_size(value, "")

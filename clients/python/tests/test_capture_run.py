@@ -72,6 +72,16 @@ def test_ids_and_results(drmq_capture: Capture) -> None:
     assert len(drmq_capture.run()) == 3 and [job.result() for job in sent] == [1, 3, 3] and [*batch.results()] == [4]
 
 
+def test_a_cancelled_job_frees_its_id_unless_one_with_it_has_run(drmq_capture: Capture) -> None:
+    task = note.options(id="a")
+    assert task.send(1).cancel()
+    second = task.send(2)
+    assert len(drmq_capture.run()) == 1 and second.result() == 2
+    assert task.options(until_finished=True).send(3).cancel()
+    task.send(4)
+    assert not drmq_capture.run()
+
+
 def test_hooks(drmq_capture: Capture) -> None:
     own = drmq.App("tasks")
     task = own.task(name="t")(lambda: note.chain(1))

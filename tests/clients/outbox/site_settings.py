@@ -4,7 +4,7 @@ import os
 
 
 def backend(**options):
-    options = {"attempts": 2, "backoff": "1ms", "send_timeout": "120s"} | options
+    options = {"attempts": 2, "backoff": "1ms", "send_timeout": "120s", "outbox": False} | options
     return {"BACKEND": "drmq.django.Backend", "QUEUES": ["default", "long-" * 20], "OPTIONS": options}
 
 
@@ -18,6 +18,6 @@ DATABASES = {
 TASKS = {
     "default": backend(), "hasty": backend(send_timeout=0), "sqlite": backend(outbox=True),
     "postgres": backend(outbox=True, database="postgres"), "prepared": backend(outbox=True, database="prepared"),
-    "all_sqlite": backend(outbox="all"), "all_postgres": backend(outbox="all", database="postgres"),
+    "all_postgres": backend(outbox="all", database="postgres"),
     "limited": backend(attempts=1, limits={"default": {"rate": "100/s", "concurrency": 2}}),
 }

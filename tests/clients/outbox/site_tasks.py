@@ -38,7 +38,7 @@ def triple(number):
 
 
 triples = {alias: app(alias).task(queue="default", keep_result="1h")(triple)
-           for alias in ("sqlite", "all_sqlite", "all_postgres")}
+           for alias in ("default", "sqlite", "all_postgres")}
 
 
 def broken_receiver(**_):

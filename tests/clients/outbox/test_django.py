@@ -76,8 +76,8 @@ def test_a_task_runs_once_if_its_transaction_commits_and_any_process_finds_it(si
             task.get_result(id)
 
 
-@pytest.mark.parametrize("alias, database", [("all_sqlite", "default"), ("all_postgres", "postgres")])
-def test_with_the_value_all_every_send_follows_the_transaction(site, drmq_node, start, alias, database):
+@pytest.mark.parametrize("alias, database", [("default",) * 2, ("sqlite", "default"), ("all_postgres", "postgres")])
+def test_every_send_follows_the_transaction(site, drmq_node, start, alias, database):
     def send(first):
         task.schedule(f"s{first}", first, every="1h")
         queue.send(first)
@@ -107,17 +107,35 @@ def test_with_the_value_all_every_send_follows_the_transaction(site, drmq_node, 
     assert sorted(map(int, Path("runs").read_text().split())) == [1, 20, 21, 22, 23, 24]
     assert listed("drmq-recv", queue.name, "-e") == "20\n"
     assert re.findall(r"^s\d+", listed("drmqctl", "schedules", "list"), re.M) == ["s20", "s21"]
-    assert jobs[0].id == ("id:site_tasks.triple:20" if alias == "all_sqlite" else "id:20")
+    assert jobs[0].id == ("id:site_tasks.triple:20" if alias != "all_postgres" else "id:20")
 
 
-def test_without_the_value_all_a_direct_send_in_a_transaction_warns_once(site, drmq_node, caplog):
-    task = site.triples["sqlite"]
-    task.send(1)
+@pytest.mark.parametrize("alias", ["default", "sqlite"])
+def test_a_job_can_be_sent_again_after_its_cancellation(site, drmq_node, alias):
+    task = site.triples[alias].options(id=7)
+    with task.app.worker("default"):
+        with transaction.atomic():
+            first = task.options(delay="1h").send(1)
+        assert first.cancel()
+        assert task.send(2).result(120) == 6
+
+
+def test_a_send_after_the_commit_is_checked_and_copied_before_it(site, drmq_node):
+    queue, data = drmq.django.app().queue("plain"), [1]
     with transaction.atomic():
-        task.options(connection=False).send(2)
-        assert not caplog.messages
-        assert [task.send(3).id, task.send(4).id] == ["0:2", "0:3"]
-    assert ['"outbox": "all"' in message for message in caplog.messages] == [True]
+        for options in {"priority": 9}, {"replace": True}:
+            with pytest.raises(ValueError):
+                queue.send(data, **options)
+        queue.send(data)
+        data.append(2)
+    assert subprocess.check_output(["drmq-recv", "plain", "-e"], timeout=120) == b"[1]\n"
+
+
+def test_a_subclass_keeps_its_task_class(site):
+    class Own(drmq.django.Backend):
+        task_class = object
+
+    assert Own("own", {}).task_class is object
 
 
 def test_a_commit_is_announced_after_its_end(site, postgres, monkeypatch):
@@ -202,13 +220,17 @@ def test_a_missing_migration_is_found_at_the_start(site):
         assert [error.id for error in task_backends["sqlite"].check()] == ["drmq.E001"]
 
 
-def test_the_checks_warn_of_tasks_that_can_be_lost_or_outlive_a_rollback(site, monkeypatch):
-    def ids(alias):
-        return [message.id for message in task_backends[alias].check() if not message.is_serious()]
+def test_the_checks_reject_settings_that_can_lose_a_task_or_outlive_a_rollback(site, monkeypatch):
+    def check(**options):
+        return list(drmq.django.Backend("checked", {"OPTIONS": options}).check())
 
-    assert [*map(ids, ["default", "sqlite", "postgres", "all_sqlite"])] == [["drmq.W002"], ["drmq.W003"], [], []]
+    def ids(**options):
+        return [message.id for message in check(**options) if message.is_serious()]
+
+    assert [ids(outbox=value) for value in (True, "all", False, "false")] == [[], [], [], ["drmq.E004"]]
+    assert ids() == ["drmq.E003"] and re.search('"outbox": True.*"outbox": False', check()[0].hint)
     monkeypatch.setitem(django.conf.settings.DATABASES["postgres"], "ATOMIC_REQUESTS", True)
-    assert (ids("postgres"), ids("all_sqlite")) == ([], ["drmq.W005"])
+    assert (ids(outbox=True), ids(outbox=True, database="default")) == (["drmq.E005"], [])
 
 
 def test_aenqueue_runs_plain_hooks_in_the_thread_of_the_orm(site, drmq_node, monkeypatch):

@@ -382,6 +382,18 @@ def test_a_killed_send_is_stored_once_after_its_id_is_evicted(forwarder, proxy, 
 
 
 @on("postgres")
+def test_a_new_row_takes_the_id_of_a_cancelled_job(forwarder, sql):
+    tool("drmqctl topics create q --partitions 1 --cleanup acked --group workers")
+    forwarder()
+    for data in "first", "second":
+        insert(sql, "q", data, '{"dedup_id":"a"}')
+        drained(sql)
+        if data == "first":
+            tool("drmqctl jobs cancel q a")
+    assert stored("q")[-1:] == ["second"]
+
+
+@on("postgres")
 def test_a_deleted_queue_comes_back_with_its_policy(forwarder, sql):
     insert(sql, "q", "first")
     forwarder()

@@ -6,5 +6,6 @@ USE_TZ = True
 DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "CONN_MAX_AGE": None}}
 CACHES = {"default": {"BACKEND": "django.core.cache.backends.filebased.FileBasedCache", "LOCATION": "cache"}}
 TASKS = {
-    "default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["default", "mail"], "OPTIONS": {"attempts": 1}},
+    "default": {"BACKEND": "drmq.django.Backend", "QUEUES": ["default", "mail"],
+                "OPTIONS": {"attempts": 1, "outbox": False}},
 }

@@ -614,6 +614,18 @@ serves_store() { # NODE
         jq -e '.job == "0:0" and .state == "cancelled"' <<<"$job"
 }
 
+@test "the stored ends of a cancelled and an expired job free their ids" {
+        dir=$(drmqd_dir abandoned)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/abandoned-ids/stopped.tar.gz"
+        drmqctl log verify "$dir/data"
+        as_of "$dir/data" start_drmqd_as abandoned
+        for id in cancelled expired done; do drmq-send -b "unix:$dir/socket" jobs --id $id $id; done
+        stored=$(timeout 60 drmq-recv -b "unix:$dir/socket" jobs -g g -e | xargs)
+        stop_drmqd abandoned
+        [ "$stored" = "cancelled expired" ]
+}
+
 @test "a topic that was full is still full" {
         mkdir "$(drmqd_dir full)"
         tar -C "$(drmqd_dir full)" -xzf "$golden/topic-size/stopped.tar.gz"

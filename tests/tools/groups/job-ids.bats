@@ -291,22 +291,66 @@ forget_ids() { with_ids "${1}01" "${1}20" | drmq-send "$topic" --json --partitio
         [ "$(cat ran)$(take)" = payload ]
 }
 
-@test "a position that is also an id is confirmed on a terminal, and otherwise reported" {
+@test "a job that has ended before its first attempt frees its id, also after its deletion and a restart" {
+        own_daemon
+        drmqctl topics create "$topic" --partitions 1 --cleanup acked --group g
+        for id in cancelled tried purged; do drmq-send "$topic" --id $id --delay 1h old; done
+        drmq-send "$topic" --id expired --ttl 1ms old
+        drmqctl jobs run g "$topic" tried
+        take --no-check --backoff 1h --exec false
+        drmqctl jobs cancel "$topic" cancelled tried
+        drmqctl topics purge "$topic" --yes
+        stop_drmqd "$topic"
+        own_daemon
+        for id in cancelled tried purged expired cancelled expired; do drmq-send "$topic" --id $id $id; done
+        [ "$(take | xargs)" = "cancelled expired" ]
+}
+
+@test "at level 14 a cancelled job keeps its id" {
+        own_daemon --set cluster.feature_level=14
+        drmqctl topics create "$topic" --partitions 1 --cleanup acked --group g
+        drmq-send "$topic" --id a old
+        drmqctl jobs cancel "$topic" a
+        drmq-send "$topic" --id a new
+        [ "$(take)" = "" ]
+}
+
+@test "the evicted id of a finished job is a duplicate while the job can be shown" {
+        own_daemon --set limits.dedup_ids=10
+        drmq-send "$topic" --id a --keep-result 1h first
+        take --exec cat
+        with_ids 40 | drmq-send "$topic" --json
+        take >/dev/null
+        drmq-send "$topic" --id a second
+        [ "$(take)" = "" ]
+}
+
+@test "a new queue shares its ids unless it is told not to, and a stream does not" {
+        scope() { drmqctl topics info "$1" --json | jq -rs '.[0].dedup_scope // "user"'; }
+        drmqctl topics create "$topic" --cleanup acked
+        drmqctl topics create "$topic-own" --cleanup acked --dedup-scope user
+        drmqctl topics create "$topic-stream"
+        [ "$(for t in "" -own -stream; do scope "$topic$t"; done | xargs)" = "topic user user" ]
+        own_daemon
+        printf '[topic a]\ncleanup = acked\n[topic b]\ncleanup = acked\ndedup-scope = user\n' >wanted.conf
+        for _ in 1 2; do drmqctl apply wanted.conf --prune --yes; done
+        [ "$(scope a) $(scope b)" = "topic user" ]
+        [ "$(drmqctl export | grep dedup-scope)" = "dedup-scope = user" ]
+}
+
+@test "a position that is also the id of another job is rejected" {
         for id in 2 0:0 1 3; do drmq-send "$topic" --id $id --delay 1h "$id"; done
         take
         for command in "jobs show $topic 1" "groups why g $topic 0:0" "jobs run g $topic 2" "dlq retry g $topic 1" \
-                "dlq delete g $topic 1"; do
+                "dlq delete g $topic 1" "jobs wait $topic 1" "jobs history $topic --job 1" "jobs cancel $topic 3 1"; do
                 # shellcheck disable=SC2086
                 run_timeout drmqctl $command </dev/null
+                expect 2
                 says 'is also the id of job'
         done
-        run_timeout drmqctl jobs cancel "$topic" 3 </dev/null
-        expect 0
-        [ "$stderr" = "" ]
-        cancel() { printf '%s\n' 'see write id:1' 'see by position' "$@" | perl "$BATS_TEST_DIRNAME/../../lib/terminal.pl" drmqctl jobs cancel "$topic" 1; }
-        cancel 'type n\r' 'end 1'
-        shows 0:1 '.state == "delayed"'
-        cancel 'type y\r' 'end 0'
+        shows 3 '.state == "delayed"'
+        shows 00:0 '.id == "2"'
+        drmqctl jobs cancel "$topic" 3 0:1
         shows 0:1 '.state == "cancelled"'
 }
 

@@ -921,6 +921,91 @@ TEST(racing_sends_of_an_id_to_different_partitions_store_one_message, .timeout_s
         end();
 }
 
+static struct once *token_begin(const char *id, uint64_t token, struct producer_message m) {
+        return id_begin((struct once_config){ .key = id, .takes_free_ids = true, .tokens = &token },
+                        m);
+}
+
+static void cancel(struct id_outcome job) {
+        Drmq__Proto__JobChangeRequest m = DRMQ__PROTO__JOB_CHANGE_REQUEST__INIT;
+
+        m.action = DRMQ__PROTO__JOB_ACTION__JOB_CANCEL;
+        m.partition_id = partition_at(job.partition)->id;
+        m.offset = &job.offset;
+        m.n_offset = 1;
+        ASSERT_EQ(request(partition_at(job.partition)->shard, FRAME_JOB_CHANGE, &m),
+                  DRMQ_ERROR_NONE);
+}
+
+static uint64_t n_messages(void) {
+        uint64_t n = 0;
+
+        for (uint32_t i = 0; i < 4; i++) {
+                const uint64_t partition_id = partition_at(i)->id;
+                const struct partition *p = state_partition(shard_of(i)->state, partition_id);
+
+                n += p ? p->next_offset : 0;
+        }
+        return n;
+}
+
+TEST(one_new_send_takes_the_id_of_an_abandoned_job_and_no_repetition_does, .timeout_sec = 240) {
+        struct random random;
+
+        begin();
+        set_partitions(4);
+        set_topic(POLICY_CLEANUP, CLEANUP_ACKED);
+        ASSERT_EQ(receive(1), 0);
+        random_init(&random, 1);
+        for (unsigned round = 0; round < 32; round++) {
+                const bool expires = round & 4;
+                const struct producer_message first = {
+                        .partition = round % 4,
+                        .expires_at_ms = expires ? sim_world_wall_ms(f.world) + 2000 : 0,
+                };
+                const uint64_t n = n_messages();
+                struct once *sends[4];
+                struct id_outcome job;
+                char id[16];
+
+                (void) snprintf(id, sizeof(id), "%u", round);
+                job = id_end(token_begin(id, 1, first));
+                if (!expires)
+                        cancel(job);
+                cluster_fixture_run(&f, 5 * USEC_PER_SEC);
+                if (round % 11 == 3)
+                        restart();
+                ASSERT_TRUE(id_end(token_begin(id, 1, first)).is_duplicate);
+                ASSERT_TRUE(id_end(id_begin_at(id, 1)).is_duplicate);
+                ASSERT_EQ(n_messages(), n + 1);
+
+                for (size_t i = 0; i < ELEMENTSOF(sends); i++) {
+                        sends[i] = token_begin(
+                                id,
+                                2 + i,
+                                (struct producer_message){
+                                        .partition = (uint32_t) random_between(&random, 0, 3) });
+                        cluster_fixture_run(&f, random_between(&random, 0, 3000));
+                }
+                if (round % 5 == 1)
+                        sim_server_end(leader_of(partition_at(round / 5 % 2)->shard),
+                                       /* power_cut= */ true,
+                                       USEC_PER_SEC);
+                cluster_fixture_run(&f, 2 * USEC_PER_SEC);
+                for (size_t i = 0; i < ELEMENTSOF(sends); i++)
+                        (void) id_end(sends[i]);
+                ASSERT_EQ(n_messages(), n + 2);
+                settle(take(LONG_MS), SETTLE_ACK, 0);
+                for (uint32_t i = 0; i < 4; i++)
+                        ASSERT_TRUE(id_end(token_begin(id,
+                                                       10 + i,
+                                                       (struct producer_message){ .partition = i }))
+                                            .is_duplicate);
+                ASSERT_EQ(n_messages(), n + 2);
+        }
+        end();
+}
+
 /* ---- Time. Each rule is checked without a fault, and across a restart of all nodes. ---- */
 
 #define WAIT_MS 42000u /* no multiple of the length of a long poll */

@@ -489,7 +489,8 @@ export class Forwarder {
         // A request cannot be repeated in parts if its ids end with their jobs.
         const first = batches.at(-1)?.[0];
         const last = batches.at(-1) ?? [];
-        const isFull = last.length >= KEYED_ROWS && (needsKey(row) || (last.length === KEYED_ROWS && last.some(needsKey)));
+        const isFull =
+          last.length >= KEYED_ROWS && (needsKey(row) || (last.length === KEYED_ROWS && last.some(needsKey)));
         if (row.untilFinished || !first || isFull || first.untilFinished || first.replaces !== row.replaces) {
           batches.push([]);
         }

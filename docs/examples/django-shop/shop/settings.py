@@ -22,5 +22,5 @@ DATABASES = {
 
 # DRMQ_URL names the gateway.
 TASKS = {"default": {
-    "BACKEND": "drmq.django.Backend", "QUEUES": ["default", "mail"], "OPTIONS": {"queue": "default", "outbox": "all"},
+    "BACKEND": "drmq.django.Backend", "QUEUES": ["default", "mail"], "OPTIONS": {"queue": "default", "outbox": True},
 }}
