@@ -107,7 +107,7 @@ def test_every_send_follows_the_transaction(site, drmq_node, start, alias, datab
     assert sorted(map(int, Path("runs").read_text().split())) == [1, 20, 21, 22, 23, 24]
     assert listed("drmq-recv", queue.name, "-e") == "20\n"
     assert re.findall(r"^s\d+", listed("drmqctl", "schedules", "list"), re.M) == ["s20", "s21"]
-    assert jobs[0].id == ("id:site_tasks.triple:20" if alias != "all_postgres" else "id:20")
+    assert jobs[0].id == "id:site_tasks.triple:20"
 
 
 @pytest.mark.parametrize("alias", ["default", "sqlite"])

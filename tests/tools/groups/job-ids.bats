@@ -297,7 +297,7 @@ forget_ids() { with_ids "${1}01" "${1}20" | drmq-send "$topic" --json --partitio
         for id in cancelled tried purged; do drmq-send "$topic" --id $id --delay 1h old; done
         drmq-send "$topic" --id expired --ttl 1ms old
         drmqctl jobs run g "$topic" tried
-        take --no-check --backoff 1h --exec false
+        take --backoff 1h --exec false || true
         drmqctl jobs cancel "$topic" cancelled tried
         drmqctl topics purge "$topic" --yes
         stop_drmqd "$topic"
@@ -326,7 +326,7 @@ forget_ids() { with_ids "${1}01" "${1}20" | drmq-send "$topic" --json --partitio
 }
 
 @test "a new queue shares its ids unless it is told not to, and a stream does not" {
-        scope() { drmqctl topics info "$1" --json | jq -rs '.[0].dedup_scope // "user"'; }
+        scope() { drmqctl topics describe "$1" --json | jq -rs '.[0].dedup_scope // "user"'; }
         drmqctl topics create "$topic" --cleanup acked
         drmqctl topics create "$topic-own" --cleanup acked --dedup-scope user
         drmqctl topics create "$topic-stream"
@@ -342,7 +342,7 @@ forget_ids() { with_ids "${1}01" "${1}20" | drmq-send "$topic" --json --partitio
         for id in 2 0:0 1 3; do drmq-send "$topic" --id $id --delay 1h "$id"; done
         take
         for command in "jobs show $topic 1" "groups why g $topic 0:0" "jobs run g $topic 2" "dlq retry g $topic 1" \
-                "dlq delete g $topic 1" "jobs wait $topic 1" "jobs history $topic --job 1" "jobs cancel $topic 3 1"; do
+                "dlq delete g $topic 1" "jobs wait $topic 1" "jobs history $topic 1" "jobs cancel $topic 3 1"; do
                 # shellcheck disable=SC2086
                 run_timeout drmqctl $command </dev/null
                 expect 2
@@ -356,7 +356,7 @@ forget_ids() { with_ids "${1}01" "${1}20" | drmq-send "$topic" --json --partitio
 
 @test "any reader finds a job, a sender finds its own first, and a full shard says so" {
         own_daemon --set limits.dedup_ids=10
-        drmqctl topics create "$topic" --cleanup acked
+        drmqctl topics create "$topic" --cleanup acked --dedup-scope user
         for user in anna bert reader; do add_user $user; done
         drmqctl acl allow anna write --topic "$topic"
         drmqctl acl allow bert write --topic "$topic"
