@@ -176,8 +176,10 @@ static int history(char **args, size_t n_args, void *userdata) {
         arg_filter.topic = args[0];
         arg_filter.outcomes = arg_failed ? RUN_FAILURES : 0;
         r = n_args > 1 ? job_select_runs(v->client, args[1], &arg_filter) : 0;
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot find the job");
+        if (r < 0) {
+                (void) connect_error(v->client, r, "Cannot find the job");
+                return r == -EINVAL ? EXIT_USAGE : r;
+        }
         if (arg_follow)
                 return follow(v);
         do {

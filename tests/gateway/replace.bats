@@ -13,7 +13,7 @@ setup() {
         topic=t$BATS_TEST_NUMBER
         queue=/consumer-groups/g/topics/$topic
         cd "$BATS_TEST_TMPDIR" || return
-        drmqctl topics create "$topic" --partitions 1 --cleanup acked
+        drmqctl topics create "$topic" --partitions 1 --cleanup acked --dedup-scope user
 }
 teardown() { [ ! -e "$(drmqd_dir "$topic")/pid" ] || stop_drmqd "$topic" KILL; }
 
@@ -341,7 +341,7 @@ has_no_steps() { drmqctl groups list --all --json | jq -es "map(select(.topic ==
                 add_user $user
                 drmqctl acl allow $user write --topic "$topic"
         done
-        drmqctl topics create "$topic" --partitions 2 --cleanup acked
+        drmqctl topics create "$topic" --partitions 2 --cleanup acked --dedup-scope user
         anna() { as anna drmq-send "$topic" --partition 1 --id "$@"; }
         bert() { as bert drmq-send "$topic" --partition 0 --id "$@"; }
         anna finished finished

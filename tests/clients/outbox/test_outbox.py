@@ -848,7 +848,7 @@ def test_a_migration_waits_for_a_snapshot_only_if_the_table_is_large_and_names_i
 def test_an_interrupted_replacing_row_does_not_overwrite_a_newer_job(forwarder, proxy, sql, start, place):
     """The other library takes over, with another login and other requests."""
     tool("drmqctl shards add")
-    tool("drmqctl topics create q --partitions 4 --cleanup acked")
+    tool("drmqctl topics create q --partitions 4 --cleanup acked --dedup-scope user")
     sql("INSERT INTO drmq_outbox (version, queue, data, options) SELECT 2, 'q', n, "
         "json_build_object('dedup_id', n / 2, 'replace', true) FROM generate_series(1, 299) n")
     interrupt(forwarder, proxy, sql, "after", DRMQ_TOKEN=writer_of("q", user="ann"))
@@ -917,7 +917,7 @@ def test_a_signal_that_reaches_another_thread_stops_the_forwarder(forwarder, sql
 
 @anywhere
 def test_forwarders_with_different_logins_share_ids_but_other_users_do_not(forwarder, sql):
-    tool("drmqctl topics create q --partitions 1 --cleanup acked")
+    tool("drmqctl topics create q --partitions 1 --cleanup acked --dedup-scope user")
     tokens = {user: writer_of("q", user=user) for user in ("ann", "bob", "eve")}
     tool("drmq-send q --id taken eve", env=login(tokens["eve"]))
     for user in "ann", "bob":
@@ -957,7 +957,7 @@ def test_logins_share_the_random_id_of_a_late_request_and_of_a_restored_row(forw
 @direct
 def test_logins_share_ids_on_several_shards(forwarder, sql):
     tool("drmqctl shards add")
-    tool("drmqctl topics create q --partitions 6 --cleanup acked")
+    tool("drmqctl topics create q --partitions 6 --cleanup acked --dedup-scope user")
     for user in "ann", "bob":
         process = forwarder(DRMQ_TOKEN=writer_of("q", user=user))
         for until_finished in "", '"dedup_until":"finished",':
