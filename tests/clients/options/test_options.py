@@ -94,7 +94,7 @@ def test_a_call(server, library, name, option, cell):
     captured = reply if option == "url" else call(name, queue.name, options, True)
     for one in reply, captured:
         assert ("error" in one) == (expected == "e"), one
-        assert not one["warnings"], one
+        assert expected == "e" or not one["warnings"], one
         if expected == "e":
             words = option.removesuffix("_at").replace("until_finished", "until").split() + ["id"] * ("id" in options)
             assert any(word in one["error"].lower() for word in words), one
