@@ -32,7 +32,8 @@ END
         PATH=$DRMQ_RELEASE/build/bin:$PATH
         cp -r "$released/python/tests" .
         sed -i -f "$root/tests/upgrade/python-names.sed" tests/test_jobs.py
-        run_pytest tests/test_jobs.py --deselect tests/test_jobs.py::test_failures # a large result is no longer a failure
+        # These expect that a large result fails its job, and that a job can wait for its own queue.
+        run_pytest tests/test_jobs.py -k 'not test_failures and not test_a_slow_job_keeps_its_lease'
         cp "$released"/node/test/*.mts .
         sed -i -f "$root/tests/upgrade/node-steps.sed" jobs.test.mts
         "$built/node/node_modules/.bin/tsc" --typeRoots "$built/node/node_modules/@types" --types node --strict --module nodenext \

@@ -61,7 +61,7 @@ upgrade_python_programs() {
         except current "$tests/test_tasks.py" '/^def test_the_limit_of_a_result/,/^$/s/JobFailed/NoResult/' 'A large result is no failure.'
         outdated "$tests/test_gather.py" the_rest_is_cancelled_before_a_retry_where_version_0_8_did_that
         outdated "$tests/test_handlers.py" a_returned_generator_gets_one_warning a_factory_may_run_again_with_new_objects
-        outdated "$tests/test_jobs.py" failures
+        outdated "$tests/test_jobs.py" failures a_slow_job_keeps_its_lease_and_holds_back_no_others
         outdated "$tests/test_signatures.py" an_enum_that_arrives_as_a_plain_value_gets_one_warning
         outdated "$tests/test_tasks.py" a_scheduled_run_succeeds_although_its_result_is_not_json \
                 another_user_declares_a_schedule_that_differs_only_in_its_result a_result_that_cannot_be_stored_fails_only_a_job_that_asks_for_it

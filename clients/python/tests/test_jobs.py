@@ -191,8 +191,8 @@ def test_a_slow_job_keeps_its_lease_and_holds_back_no_others(queue: drmq.Queue) 
     def handler(job: drmq.Job) -> object:
         if job.data == 40:
             started.set()
-            queue.send(-1, delay=6, keep_result=60).result(WAIT)
-            jobs[41].result(WAIT)
+            later = queue.send(-1, delay=6, keep_result=60)
+            until(lambda: later.status().state == jobs[41].status().state == "done")
         return [job.delivery, job.lost]
 
     jobs = queue.send_many(drmq.NewJob(n, keep_result=600) for n in range(50))
