@@ -568,6 +568,7 @@ static int send_all(struct sender *s) {
                 .delimiter = "\n",
                 .n_delimiter = 1,
                 .is_json = arg_json,
+                .program = &program,
                 .n_job_headers = arg_n_headers - arg_n_given_headers,
                 .is_tombstone = arg_tombstone,
                 .ignore_topic = arg_ignore_topic,
@@ -627,8 +628,11 @@ static int run(void) {
         interrupt_on_hangup();
         arg_config.total = total();
         r = sender_init(&s, client, &arg_config);
-        if (r >= 0)
-                r = sender_finish(&s, send_all(&s));
+        if (r >= 0) {
+                r = send_all(&s);
+                source_check_separator(&s);
+                r = sender_finish(&s, r);
+        }
         sender_done(&s);
         if (r == EXIT_DONE)
                 r = check_skip();

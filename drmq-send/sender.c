@@ -86,8 +86,6 @@ static bool take_id_result(struct sender *s, bool may_wait) {
         s->resume->n_in_doubt += result.error < 0;
         if (result.error < 0)
                 return true;
-        if (s->has_replaced && result.offset == 0 && !s->new_topic)
-                s->new_topic = mem_strdup(result.topic);
         s->id_sums.n_acknowledged++;
         s->id_sums.n_bytes_acknowledged += result.n_bytes;
         s->n_duplicates += result.duplicate != DRMQ_DUPLICATE_NONE;
@@ -110,26 +108,9 @@ static bool take_id_result(struct sender *s, bool may_wait) {
         return true;
 }
 
-/* A topic that a send has created keeps its messages, and so the marks of its replaced jobs. */
-static void check_new_topic(struct sender *s) {
-        uint64_t settings[DRMQ_SETTINGS_MAX];
-
-        s->has_checked_new_topic = true;
-        if (drmq_topic_settings(s->client, s->new_topic, settings) < 0 ||
-            settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED)
-                return;
-        progress_clear(&s->progress);
-        log_warning(
-                "Topic %s keeps its replaced jobs, and rejects further replacements when its shard has 250,000. To delete finished and replaced jobs, run: drmqctl topics alter %s --cleanup acked",
-                s->new_topic,
-                s->new_topic);
-}
-
 static void take_id_results(struct sender *s, bool may_wait) {
         while (s->ids.n > 0 && take_id_result(s, may_wait))
                 ;
-        if (s->new_topic && !s->has_checked_new_topic && s->error == 0)
-                check_new_topic(s);
 }
 
 static void sender_sums(const struct sender *s, struct drmq_producer_sums *ret) {
@@ -241,7 +222,7 @@ void sender_done(struct sender *s) {
         atomic_done(&s->atomic);
         s->producer = drmq_producer_free(s->producer);
         s->error_text = mem_free(s->error_text);
-        s->new_topic = mem_free(s->new_topic);
+        queues_done(&s->queues);
         writer_done(&s->offsets);
 }
 
@@ -322,14 +303,13 @@ int sender_pace(struct sender *s) {
         }
         s->n_paced++;
 
-        /* Who is to stop sends what it has read, at once. */
         while (now < due && interrupt_count() == 0) {
                 r = wait_step(s, /* fd= */ -EBADF, due - now);
                 if (r < 0)
                         return r;
                 now = now_monotonic_usec();
         }
-        return 0;
+        return interrupt_count() > 0 ? -ECANCELED : 0;
 }
 
 static int send_with_id(struct sender *s, const struct drmq_outgoing *m) {
@@ -351,7 +331,9 @@ static int send_with_id(struct sender *s, const struct drmq_outgoing *m) {
         /* After an error, each further request could take the whole timeout to fail. */
         if (s->error < 0)
                 return s->error;
-        s->has_replaced |= s->ids.options.replace.replaces;
+        r = s->ids.options.replace.replaces ? queues_prepare(&s->queues, s->client, m->topic) : 0;
+        if (r < 0)
+                return r;
         r = id_queue_send(&s->ids, s->id, m, s->priority);
         s->id_sums.n_sent += r >= 0;
         take_id_results(s, /* may_wait= */ false);

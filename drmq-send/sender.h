@@ -9,6 +9,7 @@
 #include "cli/progress.h"
 #include "cli/writer.h"
 #include "drmq-send/atomic.h"
+#include "drmq-send/queues.h"
 #include "drmq-send/results.h"
 #include "drmq-send/resume.h"
 #include "drmq.h"
@@ -36,6 +37,8 @@ struct sender {
         usec_t paced_since_usec;
         uint64_t n_consumed; /* of the whole that the progress goes up to */
         bool has_warned_of_cr;
+        bool has_split_key;  /* -K has found its separator */
+        uint64_t n_unsplit;  /* the messages before that */
         bool is_waiting;     /* for a leader */
         usec_t refused_usec; /* a node last had no space; 0: never */
         int error;           /* of the first delivery that failed; 0: none */
@@ -47,8 +50,7 @@ struct sender {
         struct id_queue ids;
         struct drmq_producer_sums id_sums;
         uint64_t n_duplicates, n_different;
-        char *new_topic; /* the first one in which a replacing job has got offset 0 */
-        bool has_replaced, has_checked_new_topic;
+        struct queues queues;
         bool is_compressed, is_tuned; /* by options that do not apply to messages with an id */
 };
 
@@ -77,8 +79,8 @@ struct sender_config {
 int sender_init(struct sender *s, drmq_client *c, const struct sender_config *config);
 void sender_done(struct sender *s);
 
-/* The slow part of sender_send(); after a signal nothing is waited for. Return: 0; what
- * drmq_producer_poll() says. */
+/* The slow part of sender_send(); it waits until the next message is due. Return: 0; -ECANCELED a
+ * signal came; an error of drmq_producer_poll(). */
 int sender_pace(struct sender *s);
 
 /* Sets the priority and the id, which may be NULL, of the next message. */

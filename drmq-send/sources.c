@@ -16,18 +16,39 @@
 #include "base/fs.h"
 #include "base/alloc.h"
 #include "base/logging.h"
+#include "base/text/plural.h"
 #include "base/text/text.h"
 #include "cli/interrupt.h"
+#include "drmq-send/misnamed.h"
 #include "input/input.h"
 #include "input/json.h"
 
+/* An input may never end, so a missing separator is reported after this many messages at the latest. */
+#define UNSPLIT_MAX 100u
+
+static void warn_of_separator(struct sender *s) {
+        progress_clear(&s->progress);
+        log_warning("No message has the separator of -K, so %" PRIu64 " %s sent without a key%s",
+                    s->n_unsplit,
+                    plural(s->n_unsplit, "was", "were"),
+                    s->n_unsplit == UNSPLIT_MAX ? " so far" : "");
+}
+
+void source_check_separator(struct sender *s) {
+        if (!s->has_split_key && s->n_unsplit > 0 && s->n_unsplit < UNSPLIT_MAX)
+                warn_of_separator(s);
+}
+
 /* What is in the key, what is left of the value. Without the separator it is all value. */
-static void split_key(const struct source *src, struct drmq_outgoing *m) {
+static void split_key(const struct source *src, struct sender *s, struct drmq_outgoing *m) {
         const char *p = m->value, *found;
 
         found = memmem(p, m->value_size, src->key_separator, src->n_key_separator);
+        if (!found && !s->has_split_key && ++s->n_unsplit == UNSPLIT_MAX)
+                warn_of_separator(s);
         if (!found)
                 return;
+        s->has_split_key = true;
         m->key = p;
         m->key_size = (size_t) (found - p);
         m->value = found + src->n_key_separator;
@@ -48,7 +69,7 @@ static int send_value(const struct source *src, struct sender *s, const char *p,
         m.value = p;
         m.value_size = n;
         if (src->key_separator)
-                split_key(src, &m);
+                split_key(src, s, &m);
         return sender_send(s, &m, &s->times);
 }
 
@@ -62,6 +83,8 @@ static int refused(struct sender *s, int r, const char *name) {
         if (r == -ECANCELED)
                 return interrupted(s);
         progress_clear(&s->progress);
+        if (s->queues.obstacle[0])
+                return log_error_errno(r, "%s: %s", name, s->queues.obstacle);
         if (s->atomic.obstacle)
                 return log_error_errno(r, "%s: %s", name, s->atomic.obstacle);
         if (s->atomic.is_transaction && s->error < 0) /* an earlier message has failed */
@@ -206,7 +229,6 @@ static int send_buffered(const struct source *src, struct sender *s, struct inpu
 struct json_source {
         struct json_stream stream;
         struct json_message message;
-        bool has_warned_of_priority, has_warned_of_id;
         char place[64];
 };
 
@@ -258,8 +280,18 @@ static int check_origin(const struct source *src, struct sender *s, struct json_
         size_t n;
         int r;
 
-        if (!j->message.returns_to.p || streq(topic, src->message.topic))
+        if ((!j->message.returns_to.p && !j->message.may_return) ||
+            streq(topic, src->message.topic))
                 return 0;
+        if (j->message.may_return) {
+                progress_clear(&s->progress);
+                return log_error_errno(
+                        -ELOOP,
+                        "%s: the object has an \"offset\", so it was read from topic %s, and its \"topic\" field would send it back there. To send it to %s, add --ignore-topic. To send it back, remove \"offset\"",
+                        place_of(j),
+                        topic,
+                        src->message.topic);
+        }
 
         /* Before the first message, the client learns the cluster's id by looking up topics. */
         if (!drmq_client_cluster_id(s->client)) {
@@ -281,30 +313,29 @@ static int check_origin(const struct source *src, struct sender *s, struct json_
                                src->message.topic);
 }
 
-static void warn_of_priority(struct sender *s, struct json_source *j) {
-        if (j->has_warned_of_priority)
-                return;
-        j->has_warned_of_priority = true;
-        progress_clear(&s->progress);
-        log_warning("%s: ignoring a priority: %s", place_of(j), JSON_PRIORITY_RULE);
+/* Rejects an object that would be sent without something that it or an option asks for. Return: 0; negative errno,
+ * logged. */
+static int check_requests(const struct source *src,
+                          struct sender *s,
+                          struct json_source *j,
+                          struct json_text object) {
+        const struct json_message *m = &j->message;
+        char why[MISNAMED_TEXT_MAX];
+
+        if (m->has_dropped && misnamed_find(object, m, src->program, why))
+                return bad_object(s, j, -EBADMSG, why);
+        if (!m->id && m->replace.replaces)
+                return bad_object(s, j, -EBADMSG, "--replace needs a \"dedup_id\" in every object");
+        if (!m->id && s->ids.options.until_finished)
+                return bad_object(
+                        s, j, -EBADMSG, "--until-finished needs a \"dedup_id\" in every object");
+        if (m->id && s->is_atomic)
+                return bad_object(s, j, -EBADMSG, "\"dedup_id\" cannot be used with --atomic");
+        return 0;
 }
 
-/* Input may use the name "priority" for something else. An invalid one is therefore a warning, and the message is
- * still sent. */
-static int send_object(struct sender *s, struct json_source *j) {
-        struct json_message *m = &j->message;
-
+static int send_object(struct sender *s, struct json_message *m) {
         s->ids.options.replace = m->replace;
-        if ((s->ids.options.until_finished || m->replace.replaces) && !m->id &&
-            !j->has_warned_of_id) {
-                j->has_warned_of_id = true;
-                progress_clear(&s->progress);
-                log_warning("%s: --%s has no effect on an object without \"dedup_id\"",
-                            place_of(j),
-                            m->replace.replaces ? "replace" : "until-finished");
-        }
-        if (m->has_bad_priority)
-                warn_of_priority(s, j);
         sender_label(s, m->priority, m->id);
         return sender_send(s, &m->outgoing, &m->times);
 }
@@ -338,16 +369,15 @@ send_objects(const struct source *src, struct sender *s, struct input *in, struc
                         return bad_object(s, j, r, j->message.error);
                 r = check_origin(src, s, j);
                 if (r >= 0)
+                        r = check_requests(src, s, j, object);
+                if (r >= 0)
                         r = keep_job_headers(src, &j->message);
                 if (r < 0)
                         return r;
 
                 warn_of_object(s, j, j->message.field_warning);
                 warn_of_object(s, j, j->message.time_warning);
-                if (j->message.id && s->is_atomic)
-                        return bad_object(
-                                s, j, -EBADMSG, "\"dedup_id\" cannot be used with --atomic");
-                r = send_object(s, j);
+                r = send_object(s, &j->message);
                 if (r < 0)
                         return refused(s, r, place_of(j));
         }
@@ -391,7 +421,7 @@ int source_send_stream(const struct source *src, struct sender *s, int fd) {
         struct json_source json = { .message = { .default_times = s->times,
                                                  .default_priority = s->priority,
                                                  .default_replace = s->ids.options.replace,
-                                                 .tolerates_bad_priority = true } };
+                                                 .rejects_wrong_unit = true } };
         struct input in;
         int r;
 

@@ -7,6 +7,7 @@
  * message (the line, the file).
  */
 
+#include "cli/options.h"
 #include "drmq-send/sender.h"
 
 struct source {
@@ -15,13 +16,17 @@ struct source {
         size_t n_delimiter;
         size_t n_job_headers; /* the last ones of the message */
         bool is_json;
-        bool is_tombstone;         /* each record is a key, and the message has no value */
-        bool ignore_topic;         /* the "topic" field of JSON objects */
-        const char *key_separator; /* NULL: none */
+        const struct program *program; /* for the names of its options */
+        bool is_tombstone;             /* each record is a key, and the message has no value */
+        bool ignore_topic;             /* the "topic" field of JSON objects */
+        const char *key_separator;     /* NULL: none */
         size_t n_key_separator;
         const char
                 *unit; /* "Line", "Message", "Frame": what messages about a stream call a record */
 };
+
+/* Call this when the input has ended. It warns if -K has not found its separator in any message. */
+void source_check_separator(struct sender *s);
 
 /* Return: 0; negative errno, logged. */
 int source_send_arguments(const struct source *src, struct sender *s, char **args, size_t n);

@@ -94,6 +94,10 @@ void json_message_done(struct json_message *m) {
         m->n_bytes_allocated = m->n_headers_allocated = 0;
 }
 
+const char *json_message_field(size_t i) {
+        return i < FIELD_PAYLOAD ? field_names[i] : nullptr;
+}
+
 static _printf_(2, 3) int reject(struct json_message *m, const char *format, ...) {
         va_list ap;
 
@@ -338,6 +342,7 @@ static int read_topic(struct json_message *m, const struct fields *f) {
                 return reject(m, "\"topic\" is not a valid topic name: " TOPIC_NAME_RULE);
 
         m->outgoing.topic = topic;
+        m->may_return = is_set(f->of[FIELD_OFFSET]) && !json_text_field(origin, "cluster_id").p;
         if (json_text_equals(from, topic))
                 m->returns_to = json_text_field(origin, "cluster_id");
         return 0;
@@ -391,19 +396,22 @@ static bool parse_milliseconds(char *text, int64_t *ret_ms) {
         return parse_int64(text, ret_ms) >= 0 && *ret_ms >= (dot ? SECONDS_END : 0);
 }
 
-static void check_unit(struct json_message *m, enum field field, int64_t ms) {
+/* A message that a consumer has printed is copied with the timestamp that it has. */
+static int check_unit(struct json_message *m, const struct fields *f, int64_t ms) {
         const bool is_seconds = ms >= SECONDS_MIN && ms < SECONDS_END;
+        const bool rejects = m->rejects_wrong_unit && !f->is_received;
 
-        if (m->has_warned_of_time || (!is_seconds && ms < MICROSECONDS_MIN))
-                return;
+        if ((m->has_warned_of_time && !rejects) || (!is_seconds && ms < MICROSECONDS_MIN))
+                return 0;
         m->has_warned_of_time = true;
-        (void) snprintf(m->time_warning,
-                        sizeof(m->time_warning),
+        (void) snprintf(rejects ? m->error : m->time_warning,
+                        JSON_ERROR_MAX,
                         "timestamps are milliseconds since 1970, so \"%s\": %" PRIu64 " is %s",
-                        field_names[field],
+                        field_names[f->timestamp],
                         (uint64_t) ms,
                         is_seconds ? "a time in 1970. Multiply seconds by 1000"
                                    : "thousands of years from now. Convert it to milliseconds");
+        return rejects ? -EBADMSG : 0;
 }
 
 /* Returns 1 if the time is a number, whose unit may be wrong; 0 if it is a time string or absent. */
@@ -425,12 +433,10 @@ static int read_time(struct json_message *m, struct json_text v, enum field fiel
         return 1;
 }
 
-static int read_timestamp(struct json_message *m, struct json_text v, enum field field) {
-        const int r = read_time(m, v, field, &m->outgoing.timestamp_ms);
+static int read_timestamp(struct json_message *m, const struct fields *f) {
+        const int r = read_time(m, f->of[f->timestamp], f->timestamp, &m->outgoing.timestamp_ms);
 
-        if (r > 0)
-                check_unit(m, field, m->outgoing.timestamp_ms);
-        return MIN(r, 0);
+        return r > 0 ? check_unit(m, f, m->outgoing.timestamp_ms) : r;
 }
 
 /* A wrong unit would make the message due or expired at once, so it is an error. */
@@ -523,8 +529,7 @@ static int read_priority(struct json_message *m, const struct fields *f) {
                 m->priority = (unsigned) priority;
                 return 0;
         }
-        m->has_bad_priority = true;
-        return m->tolerates_bad_priority ? 0 : reject(m, JSON_PRIORITY_RULE);
+        return reject(m, "\"priority\" must be one of 0, 1, 2 and 3");
 }
 
 /* A number is the same id as the string of its digits. */
@@ -584,11 +589,11 @@ static void check_dropped(struct json_message *m, struct json_text object, const
         struct json_text name, value;
         char names[JSON_ERROR_MAX / 2] = "", more[48] = "";
         size_t n = 0, n_more = 0;
-        bool has_dropped = f->has_unknown;
 
+        m->has_dropped = f->has_unknown;
         for (enum field i = FIELD_REPLACE; i < N_FIELDS; i++)
-                has_dropped = has_dropped || (f->of[i].p && is_dropped(f, i));
-        if (!has_dropped || m->has_warned_of_fields)
+                m->has_dropped |= f->of[i].p && is_dropped(f, i);
+        if (!m->has_dropped || m->has_warned_of_fields)
                 return;
 
         /* Names are shown as they were written, so control characters stay escaped. */
@@ -635,7 +640,7 @@ static int read_fields(struct json_message *m, const struct fields *f, bool igno
         if (r >= 0 && (!ignore_topic || !is_set(topic) || json_text_equals(topic, out->topic)))
                 r = read_partition(m, f->of[FIELD_PARTITION]);
         if (r >= 0)
-                r = read_timestamp(m, f->of[f->timestamp], f->timestamp);
+                r = read_timestamp(m, f);
         if (r >= 0)
                 r = read_times(m, f);
         if (r >= 0)
@@ -665,7 +670,7 @@ int json_message_parse(struct json_message *m,
         m->outgoing = *defaults;
         m->returns_to = (struct json_text){ 0 };
         *m->field_warning = *m->time_warning = '\0';
-        m->has_bad_priority = false;
+        m->may_return = false;
 
         r = find_fields(m, object, &f);
         if (r >= 0)

@@ -23,25 +23,24 @@
 /* The limit of "delay_ms" and "ttl_ms": 10 years. */
 #define JSON_DURATION_MAX_MS (INT64_C(3650) * 24 * 3600 * 1000)
 
-#define JSON_PRIORITY_RULE "\"priority\" must be one of 0, 1, 2 and 3"
-
 /* Start with {} and reuse it for all objects. The results are valid until the next parse. */
 struct json_message {
         size_t headers_max;                 /* may be set to a lower limit than JSON_HEADERS_MAX */
         struct message_times default_times; /* may be set: for an object without its own */
         unsigned default_priority;          /* likewise */
         struct replace_terms default_replace; /* likewise */
-        bool tolerates_bad_priority;          /* may be set: use the default instead of failing */
+        bool rejects_wrong_unit;              /* may be set: of a new message's timestamp */
         bool is_value_optional;               /* may be set: use the default if it is missing */
         struct drmq_outgoing outgoing;
         struct message_times times; /* the caller applies them to outgoing */
         unsigned priority;
-        bool has_bad_priority;
         struct replace_terms replace;
         const char *id; /* for de-duplication; NULL: none */
         /* The id of the cluster that the message was read from, if its "topic" field still names
          * the topic that it was read from. Otherwise absent. */
         struct json_text returns_to;
+        bool may_return; /* it has a "topic" and an "offset", but no "origin" that names its cluster */
+        bool has_dropped; /* a field that may be the user's data is ignored */
         /* Warnings about this object, or "". Each kind is given only once. */
         char field_warning[JSON_ERROR_MAX], time_warning[JSON_ERROR_MAX];
         char error[JSON_ERROR_MAX];
@@ -55,6 +54,8 @@ struct json_message {
 };
 
 void json_message_done(struct json_message *m);
+/* Returns the name of field @i of those that make up a message, or NULL after the last one. */
+const char *json_message_field(size_t i);
 
 /**
  * json_message_parse() - fill in m->outgoing

@@ -11,7 +11,7 @@ setup_file() { start_sides; }
 teardown_file() { stop_sides; }
 setup() {
         cd "$BATS_TEST_TMPDIR" || return
-        a drmqctl topics create "$topic" --partitions 1
+        a drmqctl topics create "$topic" --partitions 1 --cleanup acked
         put one
         a drmq-recv "$topic" -g g -n 1 --exec 'touch started; until [ -e go ]; do sleep 0.05; done; cat' 3>&- &
         worker=$!

@@ -394,6 +394,8 @@ class Machine(RuleBasedStateMachine):
     @step(4, name=via("replace"), q=queues, index=indexes, options=options, is_taken=st.booleans(), is_lost=seldom)
     def replace(self, name: str, q: int, index: int, options: dict[str, Any], is_taken: bool, is_lost: bool) -> None:
         """Prefers the id of a running job."""
+        if name == "tools" and self.cleanup != "acked":  # drmq-send refuses such a topic
+            name = "http"
         queue = self.queues[q]
         if is_taken:
             self.take_job("http", queue)

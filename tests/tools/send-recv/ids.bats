@@ -73,19 +73,6 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         [ "$(drmq-recv "$topic" -e | xargs)" = "a b c d" ]
 }
 
-@test "input with an unknown field or a bad priority is sent whole" {
-        local atomic
-
-        printf '{"value":"v","id":7,"priority":%s}\n' 1 3 0 10 -1 2.5 '"high"' '"\ud83d"' '{}' '1,"priority":2' >input
-        for atomic in '' --atomic; do
-                run_timeout drmq-send "$topic$atomic" --json $atomic <input
-                expect 0
-                says 'Line 1: ignoring fields that are not part of a message: "id"'
-                says 'Line 4: ignoring a priority: "priority" must be'
-                [ "$(drmq-recv "$topic$atomic" -e --json | jq '.priority // 0' | xargs)" = "1 3 0 0 0 0 0 0 0 0" ]
-        done
-}
-
 @test "ids share log entries, also if some repeat earlier ones or each other" {
         own_daemon
         drmqctl shards add

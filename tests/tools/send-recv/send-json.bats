@@ -73,18 +73,57 @@ send_within() { # MEGABYTES
         says 'omit --json'
 }
 
-@test "a timestamp in another unit is kept, with one warning" {
-        send < <(cat "$cases"/seconds.jsonl{,})
+@test "a field that asks for something either works or stops the command" {
+        while IFS='|' read -r fields message; do
+                # The first object has used up the warning about ignored fields.
+                send <<<"{\"value\":\"a\",\"other\":1,\"id\":null,\"replace\":false} {\"value\":\"never\",$fields}"
+                expect 7
+                says "Line 1: .*$message"
+                says 'skip=1$'
+        done <<'END'
+"delay":"1h"|"delay" would be ignored. Use the field "delay_ms"
+"id":7|"dedup_id"
+"\u0069d":7,"offset":1|"dedup_id"
+"at":"09:00"|"deliver_at_ms"
+"TTL":5|"ttl_ms"
+"dedupId":7|"dedup_id"
+"Key":"k"|Use the field "key"
+"task":"t"|option --task
+"keep_result":"1h"|option --keep-result
+"untilFinished":true|option --until-finished
+"tombstone":true|option --tombstone
+"replace":true|needs the field "dedup_id"
+"max_wait_ms":5|needs the field "dedup_id"
+"priority":10|"priority" must be one of
+"priority":-1|"priority" must be one of
+"priority":2.5|"priority" must be one of
+"priority":"high"|"priority" must be one of
+"priority":"\ud83d"|"priority" must be one of
+"priority":{}|"priority" must be one of
+"priority":1,"priority":2|"priority" must be one of
+"timestamp":1798218000|timestamps are milliseconds.*1970
+"timestamp":1798218000000000|timestamps are milliseconds.*thousands of years
+END
+        [ "$(all_of "$topic" | sort -u)" = a ]
+}
+
+@test "a timestamp in another unit is copied from a dump, with one warning" {
+        send < <(jq -c '.offset = 0' "$cases"/seconds.jsonl{,})
         warns_once 'Line 1: timestamps are milliseconds.*1970'
-        send <<<'{"value":"a","timestamp":1798218000000000}'
-        warns_once 'timestamps are milliseconds'
-        holds '%T ' '1798218000 1798218000 1798218000000000 '
+        holds '%T ' '1798218000 1798218000 '
 }
 
 @test "the output of kcat -J" {
-        send <"$cases/kcat-shape.jsonl"
+        run_timeout drmq-send t --json <"$cases/kcat-shape.jsonl"
         is_sent
-        holds '%v %k %h %T' 'hello k h=v 1798218000000' t
+        send <"$cases/kcat-shape.jsonl"
+        expect 1
+        says "Line 1: .*read from topic t, .*to $topic, add --ignore-topic"
+        send --ignore-topic <"$cases/kcat-shape.jsonl"
+        is_sent
+        for name in t "$topic"; do
+                holds '%v %k %h %T' 'hello k h=v 1798218000000' "$name"
+        done
 }
 
 @test "an error names the line and the array element, and earlier messages are sent" {
@@ -169,10 +208,11 @@ send_within() { # MEGABYTES
         all_of "$topic" --json >plain
         all_of "$topic" --json --dir "$(drmqd_dir)/data" --uncommitted >directory
         timeout 30 drmq-recv "$topic" --json -g g -n 3 >group
-        for file in plain directory group; do
+        jq -c 'del(.origin)' plain >dashboard
+        for file in plain directory group dashboard; do
                 run_timeout drmq-send "$topic-copy" --json <"$file"
                 expect 1
-                says "Line 1: .*read from topic $topic .*to $topic-copy, add --ignore-topic"
+                says "Line 1: .*read from topic ${topic}[ ,].*to $topic-copy, add --ignore-topic"
         done
         holds %v 123
 
@@ -194,7 +234,7 @@ send_within() { # MEGABYTES
         jq -c ".topic = \"$topic-changed\"" line | drmq-send unused --json
         holds %v x "$topic-changed"
         drmq-send "$topic" --json <line
-        jq -c 'del(.origin)' line | drmq-send unused --json
+        jq -c 'del(.origin, .offset)' line | drmq-send unused --json
         holds %v xxx
 }
 

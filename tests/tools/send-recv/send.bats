@@ -115,6 +115,16 @@ teardown_file() { stop_drmqd; }
         all_of "$topic" --json | jq -c '[.key, .value]' | diff - <(printf '["a","b::c"]\n[null,"d"]\n["","e"]\n')
 }
 
+@test "-K says so if no message has the separator" {
+        run_timeout drmq-send "$topic" -K : a=1 b=2
+        expect 0
+        says 'No message has the separator of -K, so 2 were sent without a key$'
+        run_timeout drmq-send "$topic" -K : < <(seq 300)
+        [ "$stderr" = 'drmq-send: No message has the separator of -K, so 100 were sent without a key so far' ]
+        run_timeout drmq-send "$topic" -K : a b:2 c
+        silent
+}
+
 @test "--partition, and keys by each rule" {
         drmqctl topics create "$topic" --partitions 8
         drmq-send "$topic" --partition 5 here
@@ -241,15 +251,24 @@ teardown_file() { stop_drmqd; }
         all_of "$topic" | cmp - <(printf 'one\ntwo\n')
 }
 
-@test "SIGTERM with --rate: all that was read is sent, at once" {
-        seq 1000 >"$BATS_TEST_TMPDIR/in"
-        drmq-send "$topic" --rate 5 <"$BATS_TEST_TMPDIR/in" &
-        has_begun() { [ -n "$(all_of "$topic" 2>/dev/null)" ]; }
-        wait_within 10 has_begun
-        kill -TERM $!
-        wait $! || status=$?
-        [ "$status" = 143 ]
-        all_of "$topic" | cmp - "$BATS_TEST_TMPDIR/in"
+@test "SIGTERM with --rate: it stops, and says where to resume" {
+        cd "$BATS_TEST_TMPDIR"
+        seq 1000 >lines
+        jq -c '{value: tostring}' lines >objects
+        has_begun() { [ -n "$(all_of "$topic-$input" 2>/dev/null)" ]; }
+        for input in lines objects; do
+                form=--linger=5ms
+                [ $input = lines ] || form=--json
+                drmq-send "$topic-$input" $form --rate 1/h <$input 2>err 3>&- &
+                wait_within 10 has_begun
+                kill -TERM $!
+                status=0
+                wait $! || status=$?
+                [ "$status" = 143 ]
+                [ "$(tail -n 1 err)" = 'drmq-send: Resume at line 2, for example with --skip=1' ]
+                drmq-send "$topic-$input" $form --skip=1 <$input
+                all_of "$topic-$input" | cmp - lines
+        done
 }
 
 @test "what lingers longer than --timeout is sent all the same" {
