@@ -54,6 +54,7 @@ enum {
         ARG_STOP_TIMEOUT,
         ARG_FEED,
         ARG_CHECK,
+        ARG_NO_CHECK,
         ARG_END_CANCELLED,
         ARG_PAUSE_IF_BROKEN,
         ARG_CONFIG,
@@ -120,7 +121,16 @@ static const struct option_spec options[] = {
           "HOW",
           "with --exec: pass the value as it is (raw, the default), with a newline (line), or as $1 (arg)",
           "raw|line|arg" },
-        { ARG_CHECK, "check", NULL, "with --exec: exit with status 1 if a job has failed", NULL },
+        { ARG_CHECK,
+          "check",
+          NULL,
+          "with --exec: exit with status 1 if a job has failed (default with -e, -n or --idle)",
+          NULL },
+        { ARG_NO_CHECK,
+          "no-check",
+          NULL,
+          "with --exec: do not let failed jobs change the exit status",
+          NULL },
         { ARG_END_CANCELLED,
           "end-cancelled",
           NULL,
@@ -571,7 +581,7 @@ static int parse_option(struct options *o, int id, const char *value) {
         case ARG_FEED:
                 return parse_feed(o, value);
         case ARG_CHECK:
-                arg_share.worker.checks = true;
+        case ARG_NO_CHECK:
                 return 0;
         case ARG_END_CANCELLED:
                 arg_share.worker.ends_cancelled = true;
@@ -651,6 +661,7 @@ static int check_group_options(const struct options *o) {
                 { ARG_TIME_LIMIT, "time-limit" },
                 { ARG_FEED, "feed" },
                 { ARG_CHECK, "check" },
+                { ARG_NO_CHECK, "no-check" },
                 { ARG_PAUSE_IF_BROKEN, "pause-if-broken" },
         };
         static const struct {
@@ -749,7 +760,7 @@ static int check_options(const struct options *o) {
             (!arg_group || arg_peek || arg_share.no_commit || arg_share.worker.to))
                 return options_error(o,
                                      "--ack-after needs -g, without --peek, --no-commit or --to");
-        r = check_setting_options(o) ?: check_until_options(o);
+        r = options_exclude(o, ARG_CHECK, ARG_NO_CHECK) ?: check_setting_options(o) ?: check_until_options(o);
         if (r >= 0 && arg_ordered)
                 r = check_ordered_options(o);
         return r < 0 ? r : check_group_options(o);
@@ -894,32 +905,36 @@ static int apply_file(struct options *o) {
         return r;
 }
 
-/* An empty $1 turns rm -rf "uploads/$1" into the removal of all uploads. */
+/* A command that does not get the value would acknowledge jobs without doing them. Worse, an empty $1 turns
+ * rm -rf "uploads/$1" into the removal of all uploads. */
 static int check_argument(void) {
         const struct argument_use use = argument_use_of(arg_share.worker.command);
-        const char *cure = arg_file_path ? "\"feed = arg\"" : "--feed=arg";
+        const char *feed = arg_file_path ? "\"feed = arg\"" : "--feed=arg";
+        const bool has_argument = arg_share.worker.feed == FEED_ARG;
 
-        if (arg_share.worker.feed == FEED_ARG) {
-                if (!use.may_use)
-                        log_warning(
-                                "With %s, the value is passed as $1, but the command never uses it. %s",
-                                cure,
-                                use.has_braces ? "Write \"$1\" instead of {}"
-                                               : "Add \"$1\" to the command");
-        } else if (use.is_joined)
+        if (has_argument && !use.may_use)
                 return log_error_errno(
                         -EINVAL,
-                        "The command joins $1 to other text, but $1 is always empty. Add %s to pass the value as $1",
-                        cure);
-        else if (use.is_word)
-                log_warning(
-                        "The command uses $1, which is always empty. Add %s to pass the value as $1",
-                        cure);
-        else if (use.has_braces)
-                log_warning(
-                        "The {} in the command is not replaced. To pass the value, add %s and write \"$1\"",
-                        cure);
+                        "With %s, the value is passed only as $1, but the command never uses it. %s",
+                        feed,
+                        use.has_braces ? "Write \"$1\" instead of {}"
+                                       : "Add \"$1\" to the command");
+        if (!has_argument && use.needs)
+                return log_error_errno(
+                        -EINVAL,
+                        "The command uses $1, $@ or $*, but has no argument. Add %s to pass the value as $1",
+                        feed);
+        if (use.has_braces)
+                return log_error_errno(
+                        -EINVAL,
+                        "The {} in the command is not replaced. Add %s and write \"$1\" to pass the value, or put the braces in quotes",
+                        feed);
         return 0;
+}
+
+static bool has_end(void) {
+        return arg_exit_at_end || arg_config.until || arg_config.n_max != UINT64_MAX ||
+               arg_config.idle_usec != USEC_INFINITY;
 }
 
 static int parse_argv(int argc, char **argv) {
@@ -942,6 +957,8 @@ static int parse_argv(int argc, char **argv) {
                 r = set_topics(&o, o.args, o.n_args);
         if (!options_has(&o, ARG_ACK_AFTER))
                 arg_share.acks_on_write = arg_share.worker.command;
+        arg_share.worker.checks =
+                options_has(&o, ARG_CHECK) || (has_end() && !options_has(&o, ARG_NO_CHECK));
         if (r >= 0)
                 r = check_options(&o);
         return r < 0 || !arg_share.worker.command ? r : check_argument();
@@ -952,7 +969,7 @@ static struct log_end {
         const char *topic;
         uint32_t partition;
         uint64_t offset;
-} * log_ends;
+} *log_ends;
 static size_t n_log_ends, n_log_ends_allocated;
 
 /* Who follows waits for a topic that is still to come; who reads to an end has misspelt it. */
@@ -1097,43 +1114,6 @@ static int run_directory(void) {
         });
 }
 
-static bool has_end(void) {
-        return arg_exit_at_end || arg_config.until || arg_config.n_max != UINT64_MAX ||
-               arg_config.idle_usec != USEC_INFINITY;
-}
-
-static bool is_input(const char *topic) {
-        for (size_t i = 0; i < arg_n_topics; i++)
-                if (topic_matches(arg_topics[i], topic))
-                        return true;
-        return false;
-}
-
-/* A run that is meant to read a period again would otherwise succeed without any of its messages.
- * Return: 0; a negative errno, logged unless it is -ECANCELED. */
-static int warn_of_ignored_from(void) {
-        const struct drmq_groups_survey *s;
-        const char *topic = NULL;
-        const int r = drmq_groups_survey(client, arg_group, USEC_PER_SEC, &s);
-
-        if (r == -ETIMEDOUT || r == -ENOTCONN)
-                return connect_error(client, r, "Cannot join group %s", arg_group);
-        if (r < 0)
-                return r == -ECANCELED ? r : 0;
-        for (size_t i = 0; i < s->n_queues; i++)
-                if (s->queues[i].next_offset > 0 && is_input(s->queues[i].topic))
-                        topic = s->queues[i].topic;
-        for (size_t i = 0; i < s->n_positions; i++)
-                if (is_input(s->positions[i].topic))
-                        topic = s->positions[i].topic;
-        if (topic)
-                log_warning(
-                        "Group %s has already started on %s, so --from has no effect there. To move it, use: drmqctl groups reset",
-                        arg_group,
-                        topic);
-        return 0;
-}
-
 static int run_shared(void) {
         int r = arg_stop_usec > 0 ? interrupt_repeat(arg_stop_usec, STOP_KILL_USEC) : 0;
 
@@ -1159,15 +1139,14 @@ static int run_shared(void) {
         arg_share.idle_usec = arg_config.idle_usec;
         arg_share.fail_if_empty = arg_config.fail_if_empty;
         arg_share.progress = arg_config.progress;
-        r = arg_has_from && has_end() && !arg_file_path ? warn_of_ignored_from() : 0;
-        if (r < 0)
-                return r;
-        if (arg_ordered)
-                return ordered_run(client, arg_brokers, arg_config.commit_usec, &arg_share);
-        r = group_options_apply(client, &arg_share, arg_settings);
-        if (r == -ECANCELED && interrupt_count() > 0)
-                return EXIT_DONE;
-        return r < 0 ? r : share_run(client, &arg_share);
+        r = arg_has_from ? group_options_check_from(client, &arg_share, has_end() && !arg_file_path)
+                         : 0;
+        if (r == 0 && !arg_ordered)
+                r = group_options_apply(client, &arg_share, arg_settings);
+        if (r != 0)
+                return r == -ECANCELED && interrupt_count() > 0 ? EXIT_DONE : r;
+        return arg_ordered ? ordered_run(client, arg_brokers, arg_config.commit_usec, &arg_share)
+                           : share_run(client, &arg_share);
 }
 
 /* What is read is what the group has not done yet; it commits nothing. */

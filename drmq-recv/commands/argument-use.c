@@ -14,13 +14,11 @@ struct scanner {
         unsigned depth;
         struct argument_use use;
         bool may_set, explains_braces;
-        bool is_guarded; /* the command tests whether it has an argument */
         bool is_unclear; /* the scanner cannot follow the command */
         struct word {
                 char text[32]; /* the start of its literal characters, without quotes */
-                size_t n;      /* of those, and of the expansions other than $1 */
-                unsigned n_arguments, n_lists; /* the lists, $@ and $*, are among the arguments */
-                bool is_quoted, is_path;
+                size_t n;      /* of those, and of its expansions */
+                bool is_quoted;
         } delimiter; /* of a here-document that begins on the next line; n is 0 if there is none */
 };
 
@@ -35,7 +33,6 @@ static void put(struct word *w, char c) {
         if (w->n < sizeof(w->text) - 1)
                 w->text[w->n] = c;
         w->n++;
-        w->is_path |= c == '/' || c == '*';
 }
 
 static bool is_among(const struct word *w, const char *words) {
@@ -51,20 +48,13 @@ static bool names_argument(const char *p) {
         return *p && strchr("1@*", *p);
 }
 
-static void put_argument(struct word *w, char name) {
-        w->n_arguments++;
-        w->n_lists += name != '1';
-}
-
 /* Begins after "${". A default or an alternative allows for a missing argument, so its text is not examined. */
 static void scan_braces(struct scanner *s, struct word *w) {
         const char *p = s->p;
 
         if (names_argument(p) && p[1] && !strchr("0123456789-+=", p[1 + (p[1] == ':')]))
-                put_argument(w, *p);
-        else
-                put(w, '$');
-        s->is_guarded |= p[0] == '#' && p[1] == '}';
+                s->use.needs = true;
+        put(w, '$');
         for (unsigned depth = 1; depth > 0; s->p++) {
                 if (!*s->p) {
                         give_up(s);
@@ -84,8 +74,9 @@ static void scan_part(struct scanner *s, struct word *w) {
                 if (*s->p++ != '\n')
                         put(w, next);
         } else if (c == '$' && names_argument(s->p)) {
-                s->use.may_use = true;
-                put_argument(w, *s->p++);
+                s->use.needs = s->use.may_use = true;
+                s->p++;
+                put(w, '$');
         } else if (c == '$' && next == '{') {
                 s->p++;
                 scan_braces(s, w);
@@ -94,7 +85,6 @@ static void scan_part(struct scanner *s, struct word *w) {
                 scan_commands(s, c == '`' ? '`' : ')');
                 put(w, '$');
         } else {
-                s->is_guarded |= c == '$' && next == '#';
                 s->p += c == '$' && next == '$';
                 put(w, c);
         }
@@ -141,7 +131,6 @@ static void scan_document(struct scanner *s) {
                                 scan_part(s, &body);
                 s->p += *s->p == '\n';
         }
-        s->use.is_word |= body.n_arguments > 0;
 }
 
 /* The role of the next word of a command. */
@@ -150,8 +139,6 @@ enum place {
         PLACE_SET,
         PLACE_SET_OPTION,
         PLACE_FOR,
-        PLACE_TEST,
-        PLACE_TEST_OF_LENGTH,
         PLACE_OTHER,
 };
 
@@ -159,8 +146,6 @@ static enum place note_name(struct scanner *s, const struct word *w) {
         if (is_among(w, "eval . source function"))
                 s->may_set = s->use.may_use = true;
         s->use.may_use |= is_among(w, "getopts trap");
-        if (is_among(w, "test [ [["))
-                return PLACE_TEST;
         if (is_among(w, "set for"))
                 return w->text[0] == 's' ? PLACE_SET : PLACE_FOR;
         return is_among(w, "if then elif else while until do ! { command builtin time")
@@ -168,29 +153,11 @@ static enum place note_name(struct scanner *s, const struct word *w) {
                        : PLACE_OTHER;
 }
 
-/* Recognizes -n "$1", -z "$1", "$1" = "" and "x$1" = x. */
-static enum place note_test(struct scanner *s, const struct word *w, enum place place) {
-        const char *rest = s->p + strspn(s->p, " \t!=");
-
-        if (w->n_arguments > 0 && w->n == 0)
-                s->is_guarded |= place == PLACE_TEST_OF_LENGTH || strncmp(rest, "\"\" ", 3) == 0 ||
-                                 strncmp(rest, "'' ", 3) == 0;
-        else if (w->n_arguments > 0)
-                s->is_guarded |= is_among(w, "x X");
-        return is_among(w, "-n -z") ? PLACE_TEST_OF_LENGTH : PLACE_TEST;
-}
-
 /* Returns the place of the next word. */
 static enum place note_word(struct scanner *s, const struct word *w, enum place place) {
         const size_t n_name = strspn(w->text, NAME_CHARACTERS);
         const bool assigns = n_name > 0 && w->text[n_name] == '=';
-        /* After "file=$1", the script can still test the variable. */
-        const size_t n_other = w->n - (assigns ? n_name + 1 : 0);
-        /* A list may be meant to be empty, as in "options: $*", but hardly in a path or a pattern. */
-        const bool is_joined = n_other > 0 && (w->n_arguments > w->n_lists || w->is_path);
 
-        if (w->n_arguments > 0)
-                *(is_joined ? &s->use.is_joined : &s->use.is_word) = true;
         s->explains_braces |= is_among(w, "find xargs parallel fd echo printf jq");
 
         switch (place) {
@@ -204,9 +171,6 @@ static enum place note_word(struct scanner *s, const struct word *w, enum place 
         case PLACE_FOR: /* without "in", the loop is over the arguments */
                 s->use.may_use |= strncmp(s->p + strspn(s->p, " \t\n"), "in", 2) != 0;
                 return PLACE_OTHER;
-        case PLACE_TEST:
-        case PLACE_TEST_OF_LENGTH:
-                return note_test(s, w, place);
         default:
                 return PLACE_OTHER;
         }
@@ -261,12 +225,7 @@ struct argument_use argument_use_of(const char *command) {
         struct scanner s = { .p = command };
 
         scan_commands(&s, '\0');
-        if (s.may_set || s.is_unclear) /* I1 */
-                s.use.is_joined = s.use.is_word = false;
-        if (s.is_guarded && s.use.is_joined) {
-                s.use.is_joined = false;
-                s.use.is_word = true;
-        }
+        s.use.needs &= !s.may_set && !s.is_unclear; /* I1 */
         s.use.may_use |= s.is_unclear;
         s.use.has_braces &= !s.explains_braces && !s.use.may_use;
         return s.use;

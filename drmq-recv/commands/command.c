@@ -11,9 +11,6 @@
 #include "base/alloc.h"
 #include "base/fs.h"
 
-/* The kernel's limit for one argument, with its NUL, if pages have 4 KiB. */
-#define ARGUMENT_BYTES_MAX ((size_t) 128 << 10)
-
 int command_init(struct command *c, const char *text, enum feed feed, const sigset_t *mask) {
         sigset_t defaults;
 
@@ -33,6 +30,8 @@ int command_init(struct command *c, const char *text, enum feed feed, const sigs
         /* Handlers end with exec; what is ignored would stay so. */
         (void) sigemptyset(&defaults);
         (void) sigaddset(&defaults, SIGPIPE);
+        (void) sigaddset(&defaults, SIGTTIN);
+        (void) sigaddset(&defaults, SIGTTOU);
         if (posix_spawnattr_init(&c->attributes) != 0 ||
             posix_spawnattr_setsigdefault(&c->attributes, &defaults) != 0 ||
             posix_spawnattr_setsigmask(&c->attributes, mask) != 0 ||
@@ -110,12 +109,10 @@ int command_start(struct command *c,
         assert(ret_output);
 
         if (c->feed == FEED_ARG) {
-                if (m->n_value >= ARGUMENT_BYTES_MAX)
-                        return -E2BIG;
-                c->argv[4] = argument =
-                        mem_asprintf("%.*s", (int) m->n_value, (const char *) m->value ?: "");
-                if (!argument || strlen(argument) < m->n_value)
-                        return argument ? -EILSEQ : -ENOMEM;
+                assert(m->n_value > 0 && m->n_value < ARGUMENT_BYTES_MAX);
+                c->argv[4] = argument = mem_strndup(m->value, m->n_value);
+                if (!argument)
+                        return -ENOMEM;
         }
         r = environment_set(&c->environment, m, a);
         if (r < 0)

@@ -12,6 +12,9 @@
 
 #include "drmq-recv/commands/environment.h"
 
+/* The kernel's limit for one argument, with its NUL, if pages have 4 KiB. */
+#define ARGUMENT_BYTES_MAX ((size_t) 128 << 10)
+
 /* How the command gets the value; see --feed. */
 enum feed { FEED_RAW, FEED_LINE, FEED_ARG };
 
@@ -29,6 +32,7 @@ void command_done(struct command *c);
 
 /**
  * command_start() - run it for a message
+ * @m:          with FEED_ARG, its value is not empty, has no NUL, and is shorter than ARGUMENT_BYTES_MAX
  * @error_fd:   becomes its standard error; borrowed
  * @ret_output: what it prints can be read here; never waits. Returns new: close(2)
  *
@@ -36,7 +40,7 @@ void command_done(struct command *c);
  * is typed at the terminal does.
  *
  * Return: 0; -EAGAIN there are as many processes as may be; what else posix_spawn(3), memfd_create(2)
- * and pipe(2) say. With FEED_ARG: -EILSEQ the value contains NUL; -E2BIG it is too long.
+ * and pipe(2) say.
  */
 int command_start(struct command *c,
                   const struct shown *m,

@@ -104,11 +104,12 @@ struct job {
         usec_t spawning_usec, started_usec; /* before and after the command was started */
         usec_t grace_end_usec; /* set if its shell may have ended by a stop signal; pid is still set */
         usec_t signal_usec;    /* when the time limit causes the next signal */
-        bool is_overdue;       /* it has exceeded the time limit, or is cancelled */
+        bool is_overdue; /* it has exceeded the time limit, is cancelled, or needs the terminal */
+        int terminal_signal; /* SIGTTIN or SIGTTOU if that has stopped it, or 0 */
         bool is_cancelled, is_last_attempt;
         uint32_t attempt;
         enum outcome outcome;
-        const char *why_unfit; /* set if the value cannot be passed to the command */
+        const char *why_unfit; /* set if the command cannot be run for this message */
         struct spool spool;    /* the output that precedes the one in memory */
         struct writer rest;    /* for job_log_write() */
         bool is_busy;
@@ -161,7 +162,7 @@ struct worker {
         bool is_broken, is_proven;
         usec_t first_usec;  /* the first command was started; 0: none yet */
         usec_t target_usec; /* is_target_compacted is valid until then */
-        bool is_target_compacted, has_warned_of_empty, has_warned_of_result, has_warned_of_argument;
+        bool is_target_compacted, has_warned_of_empty, has_warned_of_result;
         usec_t full_usec,
                 retry_usec; /* since when an output has had no room, and its next try; or 0 */
         usec_t failure_usec;
@@ -707,6 +708,15 @@ static int fail_overdue(struct worker *w, struct job *j) {
         return fail_because(w, j, what);
 }
 
+static int fail_for_terminal(struct worker *w, struct job *j) {
+        w->is_proven = true;
+        j->status = W_EXITCODE(STATUS_SIGNAL + j->terminal_signal, 0);
+        return fail_because(
+                w,
+                j,
+                "asked the terminal for input, such as a password, but a job has no terminal. Give it the input in another way");
+}
+
 static int judge(struct worker *w, struct job *j) {
         int status = WIFEXITED(j->status) ? WEXITSTATUS(j->status) : -1;
 
@@ -718,6 +728,8 @@ static int judge(struct worker *w, struct job *j) {
                 tell_failure(w, j, "was ended because the job is cancelled");
                 return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_RELEASE));
         }
+        if (j->terminal_signal > 0)
+                return fail_for_terminal(w, j);
         if (j->is_overdue)
                 return fail_overdue(w, j);
         if ((status == STATUS_NOT_FOUND || status == STATUS_NOT_EXECUTABLE) && !j->is_excused)
@@ -765,6 +777,7 @@ static void job_clear(struct worker *w, struct job *j) {
         j->n_output = 0;
         j->is_busy = j->has_printed = j->is_too_large = j->is_excused = j->is_overdue = false;
         j->is_cancelled = false;
+        j->terminal_signal = 0;
         service_status.n_running = --w->n_busy;
 }
 
@@ -1052,7 +1065,8 @@ static int worker_check_stopped(struct worker *w) {
         return 0;
 }
 
-/* Sends SIGTERM, and later SIGKILL, to the process groups of commands that exceed the time limit or are cancelled. */
+/* Sends SIGTERM, and later SIGKILL, to the process groups of commands that exceed the time limit, are cancelled or
+ * need the terminal. */
 static void worker_check_time_limit(struct worker *w) {
         _cleanup_(lineage_done) struct lineage lineage = {};
         const usec_t now = now_monotonic_usec();
@@ -1074,6 +1088,15 @@ static void worker_check_time_limit(struct worker *w) {
         }
 }
 
+/* A command is not in the terminal's foreground group, so the kernel stops its whole group if it uses the terminal.
+ * Nobody would ever continue it. */
+static void job_on_stop(struct job *j, int signal_number) {
+        if (j->is_overdue || (signal_number != SIGTTIN && signal_number != SIGTTOU))
+                return;
+        j->terminal_signal = signal_number;
+        j->signal_usec = 0;
+}
+
 static int worker_reap(struct worker *w) {
         struct signalfd_siginfo info;
         int status, r;
@@ -1081,13 +1104,18 @@ static int worker_reap(struct worker *w) {
 
         while (read(w->child_fd, &info, sizeof(info)) > 0)
                 ;
-        while ((pid = waitpid(-1, &status, WNOHANG)) > 0)
-                for (unsigned i = 0; i < w->config->n_jobs; i++)
-                        if (w->jobs[i].pid == pid) {
-                                r = job_on_exit(w, &w->jobs[i], status);
-                                if (r < 0)
-                                        return r;
+        while ((pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0)
+                for (struct job *j = w->jobs; j < w->jobs + w->config->n_jobs; j++) {
+                        if (j->pid != pid)
+                                continue;
+                        if (WIFSTOPPED(status)) {
+                                job_on_stop(j, WSTOPSIG(status));
+                                continue;
                         }
+                        r = job_on_exit(w, j, status);
+                        if (r < 0)
+                                return r;
+                }
         return 0;
 }
 
@@ -1109,7 +1137,7 @@ static int cannot_start(struct worker *w, const struct drmq_lease *lease, int er
         return r < 0 ? connect_error(w->client, r, "Cannot release a message") : 0;
 }
 
-static int job_keep_headers(struct worker *w, struct job *j, const struct shown *m) {
+static int job_keep_headers(struct job *j, const struct shown *m) {
         size_t n_bytes = m->n_headers * sizeof(*j->headers);
         char *p;
 
@@ -1123,15 +1151,6 @@ static int job_keep_headers(struct worker *w, struct job *j, const struct shown 
         for (const struct shown_header *h = m->headers; h < m->headers + m->n_headers; h++) {
                 struct drmq_header *copy = &j->headers[j->n_headers];
 
-                if (memchr(h->name, '\0', h->n_name)) {
-                        log_warning("Message %" PRIu64 " of %s/%" PRIu32
-                                    ": a header whose name contains NUL cannot be sent to %s",
-                                    m->offset,
-                                    m->topic,
-                                    m->partition,
-                                    w->config->to);
-                        continue;
-                }
                 *copy = (struct drmq_header){ .name = p, .value_size = h->n_value };
                 p = mempcpy(p, h->name, h->n_name);
                 *p++ = '\0';
@@ -1144,7 +1163,23 @@ static int job_keep_headers(struct worker *w, struct job *j, const struct shown 
         return 0;
 }
 
-/* If the value is unfit for the command, it succeeds without a process. */
+/* Returns why no attempt could do the job, or NULL. The text follows "the command". */
+static const char *why_unfit(const struct worker_config *config, const struct shown *m) {
+        for (size_t i = 0; config->keeps_headers && i < m->n_headers; i++)
+                if (memchr(m->headers[i].name, '\0', m->headers[i].n_name))
+                        return "was not run: --keep-headers cannot copy a header with a NUL byte in its name";
+        if (config->feed != FEED_ARG)
+                return NULL;
+        if (m->n_value == 0)
+                return "was not run: the value is empty, and $1 would be too";
+        if (m->n_value >= ARGUMENT_BYTES_MAX)
+                return "was not run: the value is too long for an argument";
+        return memchr(m->value, '\0', m->n_value)
+                       ? "cannot take a value with a NUL byte as an argument"
+                       : NULL;
+}
+
+/* If the message is unfit for the command, it succeeds without a process. */
 static int job_spawn(struct worker *w, struct job *j, const struct shown *m, struct attempt a) {
         _cleanup_(fd_closep) int error_fd = -EBADF;
         char position[40];
@@ -1167,25 +1202,15 @@ static int job_spawn(struct worker *w, struct job *j, const struct shown *m, str
                 job_log_field(fields, "DRMQ_TASK", a.task);
                 job_log_number(fields, "DRMQ_ATTEMPT", a.number);
         }
-        if (w->config->feed == FEED_ARG && m->n_value == 0 && !w->has_warned_of_argument) {
-                log_warning(
-                        "Message %" PRIu64 " of %s/%" PRIu32
-                        " is empty, and so is $1. Write ${1:?} in the command to make such jobs fail",
-                        m->offset,
-                        m->topic,
-                        m->partition);
-                w->has_warned_of_argument = true;
+        j->why_unfit = why_unfit(w->config, m);
+        if (j->why_unfit) {
+                j->status = W_EXITCODE(STATUS_REJECT, 0);
+                list_append(&w->ended, &j->in_ended);
+                return 0;
         }
         r = command_start(&w->command, m, &a, error_fd, &j->pid, &j->output_fd);
         w->guard.groups[j - w->jobs] = j->pid = r < 0 ? 0 : j->pid;
-        j->why_unfit = NULL;
-        if (w->config->feed != FEED_ARG || (r != -EILSEQ && r != -E2BIG))
-                return r;
-        j->why_unfit = r == -EILSEQ ? "cannot take a value with a NUL byte as an argument"
-                                    : "cannot run: the value is too long for an argument";
-        j->status = W_EXITCODE(STATUS_REJECT, 0);
-        list_append(&w->ended, &j->in_ended);
-        return 0;
+        return r;
 }
 
 static uint64_t keep_result_ms(const struct shown *m) {
@@ -1228,7 +1253,7 @@ int worker_start(struct worker *w,
                         return log_oom();
                 j->n_key = m->n_key;
         }
-        if (w->config->keeps_headers && m->n_headers > 0 && job_keep_headers(w, j, m) < 0)
+        if (w->config->keeps_headers && m->n_headers > 0 && job_keep_headers(j, m) < 0)
                 return log_oom();
         /* On a busy machine, the command can run for a while before this process continues. */
         j->spawning_usec = now_monotonic_usec();
@@ -1322,8 +1347,7 @@ int worker_look(struct worker *w, const struct pollfd *polls) {
                 job_log_run(&w->log);
         if (w->resume_usec > 0 && now_monotonic_usec() >= w->resume_usec)
                 w->resume_usec = 0;
-        if (w->config->time_limit_usec > 0 || w->config->ends_cancelled)
-                worker_check_time_limit(w);
+        worker_check_time_limit(w);
         r = worker_check_stopped(w);
         if (r < 0)
                 return r;

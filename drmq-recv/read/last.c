@@ -204,16 +204,17 @@ static int find_common_start(drmq_client *c,
         return 1;
 }
 
-void last_for_leases(drmq_client *c,
-                     const char *topic,
-                     usec_t timeout_usec,
-                     enum drmq_from *from,
-                     int64_t *value) {
+int last_for_leases(drmq_client *c,
+                    const char *topic,
+                    bool is_new_group,
+                    usec_t timeout_usec,
+                    enum drmq_from *from,
+                    int64_t *value) {
         drmq_consumer *k = NULL;
         int r;
 
         if (*from != DRMQ_FROM_LAST || *value == 0)
-                return;
+                return 0;
         r = drmq_consumer_new(c, &k);
         if (r >= 0)
                 r = drmq_consumer_set_wait_for_topic(k, false);
@@ -223,11 +224,14 @@ void last_for_leases(drmq_client *c,
                 r = find_common_start(c, k, topic, timeout_usec, from, value);
         drmq_consumer_free(k);
         warn_of_failure(r, topic, (uint64_t) *value);
-        if (r == 0)
-                log_warning("If the group is new, it gets fewer than %" PRIi64
-                            " messages from some partitions of %s, "
-                            "where transaction markers or removed messages take up offsets. "
-                            "Give --from a time instead.",
-                            *value,
-                            topic);
+        if (r != 0)
+                return 0;
+        (void) log_full_errno(
+                is_new_group ? LOG_ERR : LOG_WARNING,
+                0,
+                "A new group would get fewer than %" PRIi64 " messages from some partitions of %s, "
+                "where transaction markers or removed messages take up offsets. Give --from a time instead",
+                *value,
+                topic);
+        return is_new_group ? -EINVAL : 0;
 }

@@ -16,9 +16,11 @@ void last_seek(drmq_client *c,
                usec_t timeout_usec);
 
 /* A group with leases takes one start for all partitions. If that is DRMQ_FROM_LAST, this changes it so that it
- * counts messages, or logs a warning if that is not possible. */
-void last_for_leases(drmq_client *c,
-                     const char *topic,
-                     usec_t timeout_usec,
-                     enum drmq_from *from,
-                     int64_t *value);
+ * counts messages. If that is not possible, it logs a warning, or for a group that is known to be new, it logs an
+ * error and returns -EINVAL. */
+int last_for_leases(drmq_client *c,
+                    const char *topic,
+                    bool is_new_group,
+                    usec_t timeout_usec,
+                    enum drmq_from *from,
+                    int64_t *value);

@@ -201,7 +201,7 @@ static int prepare_target(struct subscription *s, const char *source) {
         if (r < 0)
                 return failed(s, r, "receive from", source);
         n = info->n_partitions;
-        shards = new (uint64_t, n);
+        shards = new(uint64_t, n);
         if (!shards)
                 return log_oom();
         for (size_t i = 0; i < n; i++)
@@ -246,7 +246,10 @@ static int subscribe(struct subscription *s, const char *name, bool is_named) {
                                 name,
                                 info->n_partitions);
         }
-        last_for_leases(s->client, name, s->config->timeout_usec, &from, &value);
+        r = last_for_leases(
+                s->client, name, s->config->is_new_group, s->config->timeout_usec, &from, &value);
+        if (r < 0)
+                return r;
         r = drmq_member_subscribe_start(s->member, name, from, value);
         if (r < 0 && r != -EEXIST)
                 return failed(s, r, "receive from", name);
@@ -354,7 +357,7 @@ static char *new_names(const struct subscription *s,
                        size_t n,
                        size_t *ret_n) {
 
-        _cleanup_(mem_freep) const char **patterns = new (const char *, s->config->n_topics);
+        _cleanup_(mem_freep) const char **patterns = new(const char *, s->config->n_topics);
         char *names = NULL;
         size_t n_allocated = 0, n_bytes = 0, n_patterns = 0;
 

@@ -18,6 +18,7 @@ struct subscription_config {
         size_t n_topics;
         enum drmq_from from;
         int64_t from_value;
+        bool is_new_group;   /* the group is known to have started on none of the topics */
         const char *to;      /* where the results go: no pattern matches it; NULL: nowhere */
         bool waits;          /* for topics that do not exist */
         usec_t timeout_usec; /* of the client */

@@ -15,7 +15,7 @@ seq "$messages" >"$work/input"
 
 turn() { # SIDE
         case $1 in
-        DRMQ) drmq-send "jobs-$round" && drmq-recv "jobs-$round" -g workers -P 4 -e --check --feed arg --exec : ;;
+        DRMQ) drmq-send "jobs-$round" && drmq-recv "jobs-$round" -g workers -P 4 -e --feed arg --exec ': "$1"' ;;
         xargs) xargs -P 4 -n 1 sh -c : sh ;;
         parallel) PARALLEL_HOME=$work PARALLEL_SHELL=/bin/sh parallel -j 4 : ;;
         esac <"$work/input"

@@ -92,7 +92,8 @@ def fill(node: Node, megabytes: int) -> None:
             node.run(f"drmq-send {name} -K : --timeout 5min", part)
         for name in SMALL_TOPICS:
             node.run(f"drmq-send {name} -K :", keyed(range(step, KEYS if name != "failing" else 2 * STEPS, STEPS)))
-    node.run("drmqctl groups alter workers --breaker off; drmq-recv failing -g workers -e --exec 'exit 100'; "
+    node.run("drmqctl groups alter workers --breaker off; "
+                 "drmq-recv failing -g workers -e --no-check --exec 'exit 100'; "
              "drmq-recv events -g reader -n 100; drmqctl cold flush --wait --timeout 15min")
 
 

@@ -212,7 +212,7 @@ teardown() {
         tiered rejected
         drmq-send rejected bad good
         # shellcheck disable=SC2016 # the command's shell expands it
-        recv rejected -g inorder --ordered -e \
+        jobs_fail recv rejected -g inorder --ordered -e \
                 --exec '[ "$(cat)" = good ] || { drmqctl cold flush --wait >/dev/null; exit 100; }'
         drmqctl cold status --json | jq -e '.topics[] | select(.topic == "rejected") | .local_bytes == 0'
         recv dlq.inorder.rejected -e | is bad

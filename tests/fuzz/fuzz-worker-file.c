@@ -13,7 +13,7 @@ static void scan_command(const uint8_t *data, size_t n) {
         _cleanup_(mem_freep) char *command = mem_strndup(n > 0 ? (const char *) data : "", n);
         const struct argument_use use = argument_use_of(command ?: "");
 
-        assert(use.may_use || !(use.is_joined || use.is_word));
+        assert(use.may_use || !use.needs);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {

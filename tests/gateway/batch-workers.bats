@@ -43,7 +43,7 @@ receive() { # LEASE_MS
         # The jobs must stay after the only group so far has finished them.
         drmqctl topics alter "$topic" --cleanup delete
         timeout 60 drmq-recv "$topic" -g audit -n 2
-        timeout 60 drmq-recv "$topic" -g g -n 2 --exec 'exit 100'
+        jobs_fail timeout 60 drmq-recv "$topic" -g g -n 2 --exec 'exit 100'
         ends_with alert 0
 }
 

@@ -18,7 +18,7 @@ has_dead() {
 
 @test "jobs are listed, cancelled, made due, retried and deleted" {
         drmq-send t dead deleted
-        drmq-recv t -g g -e --exec 'echo why >&2; exit 100'
+        jobs_fail drmq-recv t -g g -e --exec 'echo why >&2; exit 100'
         wait_until has_dead 2
         replies 200 '.jobs[0] | .job == "0:0" and .error == "why\n" and .attempts == 1 and .dead_at > 0'
         drmq-send t --delay 1h early cancelled waits

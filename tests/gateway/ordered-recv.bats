@@ -84,7 +84,7 @@ send_keyed() { # FIRST LAST
         prints $'bad\nbad'
         says 'stays uncommitted'
         run_timeout drmq-recv "$topic" -g "$group" --ordered -e --exec 'v=$(cat); [ "$v" != bad ] || exit 100; echo "$v"'
-        expect 0
+        expect 1
         prints b
         says skipped
 }

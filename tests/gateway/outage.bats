@@ -40,7 +40,7 @@ reject() { # N REASON
 @test "drmqctl groups errors that contain ids and addresses, and changes only those that match" {
         send 30
         # shellcheck disable=SC2016 # the command's variables
-        drmq-recv "$topic" -g g -e --exec 'read -r id </proc/sys/kernel/random/uuid
+        jobs_fail drmq-recv "$topic" -g g -e --exec 'read -r id </proc/sys/kernel/random/uuid
                 case $((DRMQ_KEY % 3)) in 0) echo "No order $id" ;; 1) echo "Refused: $id@example.org" ;; esac >&2; exit 100'
         wait_until has_dead 30
         [ "$(counts)" = '10 10 10' ]

@@ -103,7 +103,8 @@ gives() {
 
 @test "fair needs no value, and a worker can supply it" {
         timeout 60 drmq-recv --fair "$mail" -g "$group" -n 1
-        drmqctl groups describe "$group" | grep -E 'fair\s+on\s+worker'
+        http GET "/consumer-groups/$group/settings"
+        replies 200 '[.fair, .queues[0].fair, .queues[0].set_by.fair] == [null, true, "worker"]'
         drmqctl groups alter "$group" --fair=off
         drmqctl groups alter --fair "$group" --queue "$mail"
         http GET "/consumer-groups/$group/settings"
@@ -137,4 +138,16 @@ gives() {
         problem 403 "$other"
         http GET "/consumer-groups/$group/settings" "${login[@]}"
         replies 200 "[.queues[].topic] == [\"$mail\"]"
+}
+
+@test "drmq-recv cannot lower the attempts of a queue that task workers serve" {
+        drmq-send "$mail" running
+        drmq-send "$mail-other" a
+        http POST "/consumer-groups/$group/topics/$mail/receive" -d '{"max_attempts":35,"lease_ms":600000,"wait_ms":20000}'
+        replies 200 '.messages | length == 1'
+        run -2 drmq-recv "$mail" -g "$group" -e --tries 34
+        [[ $output == *"35 attempts"*"drmqctl groups alter $group --tries=34"* ]]
+        timeout 60 drmq-recv "$mail-other" -g "$group" -e --tries 1
+        run -2 drmq-recv "$mail" -g "$group" -e --tries 34 # the other queue's limit has not reached this one
+        timeout 60 drmq-recv "$mail" -g "$group" -e --tries 35
 }

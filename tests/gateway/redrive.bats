@@ -17,7 +17,7 @@ teardown_file() { stop_gateway && stop_drmqd; }
         replies 200 '.total == 0'
 
         drmq-send t -K : keyless k:a k:b
-        drmq-recv t -g g --ordered -e --exec 'exit 100'
+        jobs_fail drmq-recv t -g g --ordered -e --exec 'exit 100'
         drmqctl topics alter t --cleanup compact
         http POST $letters/redrive
         problem 409 'compacted.*key. You can append.*all_groups'

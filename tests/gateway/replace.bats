@@ -53,15 +53,38 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         runs fourth lagging
 }
 
-@test "a topic that keeps its replaced jobs gets a warning at its creation, and a notice at half the limit" {
+@test "--replace creates a queue with a writer's rights, and refuses any other topic at once" {
+        own_node
+        add_user anna
+        drmqctl acl allow anna write --topic new
+        as anna drmq-send new --id a --replace x
+        drmq-send unused --json <<<'{"topic":"routed","dedup_id":"a","replace":true,"value":"x"}'
+        for name in new routed; do
+                drmqctl topics describe $name --json | jq -e '.cleanup == "acked"'
+        done
+
+        drmq-send "$topic" plain
+        run -1 put x
+        [[ $output == *"drmqctl topics alter $topic --cleanup acked"* ]]
+        run -7 drmq-send new --json --replace <<<"{\"dedup_id\":1,\"value\":1} {\"topic\":\"$topic\",\"dedup_id\":1,\"value\":1}"
+        [ "$(all_of "$topic")" = plain ]
+
+        stop_drmqd "$topic"
+        own_node --set topics.auto_create=no
+        run -1 drmq-send missing --id a --replace x
+        [[ $output == *'drmqctl topics create missing --cleanup acked'* ]]
+}
+
+@test "a topic that keeps its replaced jobs gets a notice at half the limit" {
         has_no_notice() { [[ $(drmqctl status --table) != *replaced-jobs* ]]; }
 
-        prints_nothing eval 'put quiet 2>&1'
-        own_node
-        put first 2>&1 | grep "keeps its replaced jobs.*drmqctl topics alter $topic --cleanup acked"
-        prints_nothing eval 'put second 2>&1'
+        drmqctl topics alter "$topic" --cleanup delete
         has_no_notice
-        stream 127000 2000 | drmq-send "$topic" --json --replace
+        stream 127000 2000 | jq -c '.replace = true' | split -l 1000 - part-
+        for part in part-*; do
+                http POST "/topics/$topic/produce" -H 'Content-Type: application/x-ndjson' --data-binary "@$part"
+                [ "$(jq .count "$reply")" = 1000 ]
+        done
         drmqctl status --table | grep '50% of the limit of replaced-jobs'
         drmqctl topics alter "$topic" --cleanup acked
         wait_until has_no_notice
@@ -175,7 +198,7 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
 @test "a dead job is still shown as dead after it was replaced for another group" {
         runs '' audit
         put first
-        drmq-recv "$topic" -g g -e --exec 'exit 100'
+        jobs_fail drmq-recv "$topic" -g g -e --exec 'exit 100'
         put second
         drmqctl dlq purge g "$topic" --yes
         drmqctl jobs show "$topic" 0 --group g --json | jq -e '.state == "dead"'
@@ -218,7 +241,7 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
                 add_user $user
                 drmqctl acl allow $user write --topic "$topic"
         done
-        drmqctl topics create "$topic" --partitions 2
+        drmqctl topics create "$topic" --partitions 2 --cleanup acked
         as anna drmq-send "$topic" --partition 0 --id b private
         as bert drmq-send "$topic" --partition 0 --id b --replace own
         as anna drmq-send "$topic" --partition 0 --id a --replace old
@@ -228,7 +251,7 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
         runs 'private own new'
 
         as anna drmq-send "$topic" --id c --replace dead
-        timeout 60 drmq-recv "$topic" -g g -e --exec 'exit 100'
+        jobs_fail timeout 60 drmq-recv "$topic" -g g -e --exec 'exit 100'
         wait_until shows c '.state == "dead"'
         as bert drmq-send "$topic" --id c --replace waiting
         run_timeout drmqctl dlq retry g "$topic" --json

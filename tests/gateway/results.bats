@@ -149,7 +149,7 @@ is_cleaned_up() { prints_nothing all_of "$topic"; }
         queue=/consumer-groups/another/topics/$topic
         receive
         http POST "$queue/ack" -d "{\"lease\":$lease}"
-        work_as another 'exit 100' -n 1
+        jobs_fail work_as another 'exit 100' -n 1
         wait_until has_letter another
         result_is 1 pending
         result_is 2 pending
@@ -176,7 +176,7 @@ is_cleaned_up() { prints_nothing all_of "$topic"; }
         result_is 0 pending
         queue=/consumer-groups/workers/topics/$topic receive
         queue=/consumer-groups/workers/topics/$topic finish workers 600000
-        work_as named 'read -r job; [ "$job" != c ] || exit 100; printf named' -n 4
+        jobs_fail work_as named 'read -r job; [ "$job" != c ] || exit 100; printf named' -n 4
         work_as workers 'printf workers' -n 3
         work_as early 'printf early' -n 3
         result_is 2 dead
@@ -211,7 +211,7 @@ is_cleaned_up() { prints_nothing all_of "$topic"; }
         receive
         result_is 0 pending
         finish billed 600000
-        work_as billing 'read -r job; [ "$job" != c ] || exit 100; printf billed' -n 2
+        jobs_fail work_as billing 'read -r job; [ "$job" != c ] || exit 100; printf billed' -n 2
         result_is 0 billed
         result_is 1 billed
         wait_until result_is 2 dead

@@ -8,7 +8,7 @@
 
 start
 drmq-send jobs --id retried --keep-result 1h '{"task":"charge"}'
-drmq-recv jobs -g billing -e --exec 'exit 100'
+drmq-recv jobs -g billing -e --exec 'exit 100' || [ $? = 1 ]
 await 'drmqctl dlq retry billing jobs retried'
 drmq-recv jobs -g billing -e --exec cat
 drmq-send jobs --id waits b

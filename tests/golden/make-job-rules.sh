@@ -8,7 +8,7 @@
 
 start_with --set limits.dedup_ids=10
 drmq-send jobs --id a --until-finished old
-drmq-recv jobs -g g -e --exec 'exit 100'
+drmq-recv jobs -g g -e --exec 'exit 100' || [ $? = 1 ]
 await 'drmqctl dlq show g jobs | grep old'
 drmq-send jobs --id a --until-finished new
 save TERM stopped

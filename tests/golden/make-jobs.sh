@@ -9,7 +9,7 @@
 start
 
 drmq-send mail retried deleted
-drmq-recv mail -g send -e --exec 'exit 100'
+drmq-recv mail -g send -e --exec 'exit 100' || [ $? = 1 ]
 await 'drmqctl dlq show send mail | grep -q deleted'
 drmq-send mail cancelled
 drmq-send mail --delay 18250d early

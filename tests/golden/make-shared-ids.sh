@@ -10,5 +10,5 @@
 start
 drmqctl topics create jobs --dedup-scope topic
 drmq-send jobs --id a first
-drmq-recv jobs -g g -n 1 --tries 1 --exec 'drmqctl jobs cancel jobs a; exit 1'
+drmq-recv jobs -g g -n 1 --tries 1 --exec 'drmqctl jobs cancel jobs a; exit 1' || [ $? = 1 ]
 save TERM stopped

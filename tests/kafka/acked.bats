@@ -29,7 +29,7 @@ keeps_the_jobs() {
         [[ $(described .pinned) == "group $topic, partition 0, offset 0 (skipped"* ]]
 }
 
-skips() { # [OPTION]...
+skips() { # OPTION...
         drmq-send "$topic" new
         [ "$(drmq-recv "$topic" -g "$topic" --from -1 -n 1 "$@")" = new ]
         keeps_the_jobs
@@ -48,7 +48,9 @@ skips() { # [OPTION]...
         drmqctl groups commit gone "$topic" 0
         drmq-recv "$topic" -g "$topic" --from end -e
         drmqctl groups delete gone --yes
-        skips
+        drmq-send "$topic" new
+        [ "$(drmq-recv "$topic" -g "$topic" -n 1)" = new ]
+        keeps_the_jobs
         drmqctl groups reset "$topic" "$topic" --to end --yes
         wait_until has_at_most 0
 }

@@ -255,7 +255,7 @@ def share_groups(t: str) -> Probe:
 
 @kind
 def failed_attempts(t: str) -> Probe:
-    sh(f"drmq-send {t} a; drmq-recv {t} -g {t} -n 1 --backoff 1h:1h --exec 'echo no such user >&2; exit 3'", (0, 7))
+    sh(f"drmq-send {t} a; drmq-recv {t} -g {t} -n 1 --backoff 1h:1h --exec 'echo no such user >&2; exit 3'", (1, 7))
     return prints(f"drmqctl jobs list {t} {t} --state retrying --json", "no such user")
 
 
@@ -284,7 +284,7 @@ def job_marks(t: str) -> Probe:
 
 @kind
 def job_ids(t: str) -> Probe:
-    sh(f"drmq-send {t} --id a a; drmq-recv {t} -g {t} -n 1 --exec 'exit 100'", (0, 7))
+    sh(f"drmq-send {t} --id a a; drmq-recv {t} -g {t} -n 1 --exec 'exit 100'", (1, 7))
     prints(f"drmqctl dlq show {t} {t}", "a")
     sh(f"drmqctl dlq retry {t} {t} a")
     return fields(f"jobs show {t} a", "job sent_time id", "0:1")
@@ -299,7 +299,7 @@ def history_of_runs(t: str) -> Probe:
 
 @kind
 def replacements(t: str) -> Probe:
-    sh(f"for value in old new; do drmq-send {t} --id a --replace --delay 1h $value; done")
+    post(f"/topics/{t}/produce", [dict(dedup_id="a", replace=True, delay_ms=3600000, value=v) for v in ("old", "new")])
     return fields(f"jobs show {t} 0:0", "job state", "0:1")
 
 
@@ -329,7 +329,7 @@ def unfinished_batches(t: str) -> Probe:
 
 @kind
 def dead_letters(t: str) -> Probe:
-    sh(f"drmq-send {t} deleted left; drmq-recv {t} -g {t} -n 2 --exec 'exit 100'", (0, 7))
+    sh(f"drmq-send {t} deleted left; drmq-recv {t} -g {t} -n 2 --exec 'exit 100'", (1, 7))
     prints(f"drmqctl dlq show {t} {t}", "left")
     sh(f"drmqctl topics alter dlq.{t}.{t} --local-retention 1d; drmqctl dlq delete {t} {t} 0")
     return fields(f"dlq show {t} {t}", "value", "[['left']]")

@@ -169,6 +169,14 @@ prints_nothing() {
         [ -z "$printed" ] || { echo "$*: printed: ${printed:0:200}" >&2 && return 1; }
 }
 
+# jobs_fail COMMAND...: the command is a run of drmq-recv --exec, which exits with status 1 because jobs have failed.
+jobs_fail() {
+        local said status=0
+
+        said=$("$@" 2>&1 >/dev/null) || status=$?
+        [[ $status = 1 && $said =~ [0-9]\ jobs?\ ha(s|ve)\ failed ]] || { echo "$*: status $status: $said" >&2 && return 1; }
+}
+
 # The messages of a topic as they are, one a line.
 all_of() {
         timeout 30 drmq-recv "$1" -e "${@:2}"

@@ -105,7 +105,7 @@ def pipeline_to_compacted(node, topic, n):
     target = f"compacted-{topic}"
     node.run("drmqctl", "topics", "create", target, "--with", topic, "--cleanup", "compact")
     # The target takes no message without a key. The binary key is not in DRMQ_KEY, but its message has a header.
-    node.run("drmq-recv", topic, "-e", "-g", "compacted", "--exec", '[ "$DRMQ_HEADERS${DRMQ_KEY+set}" = {} ] || cat',
+    node.run("drmq-recv", topic, "-e", "-g", "compacted", "--exec", '[ "$DRMQ_HEADERS${DRMQ_KEY+set}" = "{}" ] || cat',
              "--to", target, "--keep-headers")
     return recv(node, target, "-e")
 
@@ -118,7 +118,7 @@ def json_copy(node, topic, n):
 
 
 def reject_all(node, topic, n, group, *options):
-    node.run("drmq-recv", topic, "-n", str(n), "-g", group, "--exec", "exit 100", *options)
+    node.run("drmq-recv", topic, "-n", str(n), "-g", group, "--no-check", "--exec", "exit 100", *options)
     letters = recv(node, f"dlq.{group}.{topic}", "-n", str(n), "--idle", "30s")
     return [dataclasses.replace(m, headers=tuple(h for h in m.headers if not h[0].startswith("drmq-dead-")))
             for m in letters]

@@ -104,7 +104,7 @@ has_settings() { [ "$(settings a)" = "$(settings b)" ]; }
 
 @test "a lease group's settings follow, and hold after the promotion" {
         a drmq-send "$topic" first bad
-        a drmq-recv "$topic" -g "$topic" -n 1 --take 1 --concurrency 7
+        a drmq-recv "$topic" -g "$topic" -n 1 --take 1 --concurrency 7 --per-key 3
         a drmqctl groups alter "$topic" --tries 9 --backoff 2s:1h
         mirror -e
         expect 0
@@ -341,7 +341,7 @@ fail_job() { # PARTITION VALUE
         a drmqctl dlq delete workers "$topic" 0
         a drmqctl topics alter "$topic" --partitions 2
         unique a 1 old
-        a drmq-recv "$topic" -g workers -n 1 --exec 'exit 100'
+        jobs_fail a drmq-recv "$topic" -g workers -n 1 --exec 'exit 100'
         is_dead() { a drmqctl dlq show workers "$topic" | grep old; }
         wait_until is_dead
         unique a 1 new

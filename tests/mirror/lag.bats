@@ -61,7 +61,7 @@ has_run() { # VALUES QUEUE...
         seq 10 | a drmq-send "$topic"
         a drmq-send "$topic-replaced" --id a --replace old
         a drmq-send "$topic-dead" letter
-        a drmq-recv "$topic-dead" -g g -n 1 --exec 'exit 100'
+        jobs_fail a drmq-recv "$topic-dead" -g g -n 1 --exec 'exit 100'
         wait_until a drmq-recv "dlq.g.$topic-dead" -e --fail-if-empty
         mirror -e
         expect 0

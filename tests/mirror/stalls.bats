@@ -26,7 +26,7 @@ is_healthy() { b drmqctl status >/dev/null; }
 row() { b drmqctl mirrors list --json | jq -se --arg topic "$1" "any(.topic == \$topic and ($2))"; } # TOPIC CONDITION
 kill_job() { # VALUE
         a drmq-send "$topic" "$1"
-        a drmq-recv "$topic" -g g -n 1 --tries 1 --exec false || [ $? = 7 ]
+        a drmq-recv "$topic" -g g -n 1 --tries 1 --no-check --exec false || [ $? = 7 ]
         wait_until eval "a drmq-recv dlq.g.$topic -e | grep -x $1"
 }
 

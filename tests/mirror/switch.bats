@@ -74,8 +74,8 @@ operate() { # OPERATION
         keyed) a drmq-send "$topic-compact" -K : "k$step:v" ;;
         ack) work ;;
         drain) for group in "$topic"-{one,two,idle}; do queue=$topic-acked n=9 work; done ;;
-        fail) work --tries 9 --exec "echo error $step >&2; exit $n" ;;
-        kill) work --tries 1 --exec false ;;
+        fail) work --tries 9 --no-check --exec "echo error $step >&2; exit $n" ;;
+        kill) work --tries 1 --no-check --exec false ;;
         snooze) work --snooze-status 75:1h --exec 'exit 75' ;;
         limit)
                 pick --concurrency={5"$n",default,none} --rate={"${n}000/s",default}

@@ -193,7 +193,7 @@ never_serves_anonymous() {
         drmqctl transfer-leader 0 --to 1
         drmqctl transfer-leader 1 --to 2
         TCP=$(cluster_address 3)
-        for i in 1 2 3 4; do as billing drmq-recv orders -g "g$i" --exec 'exit 100' -n 1; done
+        for i in 1 2 3 4; do jobs_fail as billing drmq-recv orders -g "g$i" --exec 'exit 100' -n 1; done
         wait_until is_reported
         [ "$(count dlq)" -le 3 ]
         for i in 1 2 3; do

@@ -101,7 +101,7 @@ call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u 
         drmqctl acl allow heir all --topic estate
         drmq-send estate old
         drmq-recv estate -g hidden -e
-        drmq-recv estate -g will -n 1 --exec 'exit 100'
+        jobs_fail drmq-recv estate -g will -n 1 --exec 'exit 100'
         wait_until drmq-recv dlq.will.estate -e --fail-if-empty
         denied heir 'dead letters of a group' drmqctl topics delete estate --yes --dead-letters
         drmqctl acl allow heir read --group will
@@ -119,7 +119,7 @@ call() { curl -s --noproxy '*' -o "$BATS_TEST_TMPDIR/body" -w '%{http_code}' -u 
         [ "$(as app drmq-recv dlq.will.estate -e)" = old ]
 
         drmqctl dlq purge will estate --yes
-        as heir drmq-recv estate -g will -n 1 --exec 'exit 100'
+        jobs_fail as heir drmq-recv estate -g will -n 1 --exec 'exit 100'
         wait_until as heir drmq-recv dlq.will.estate -e --fail-if-empty
         as heir drmqctl topics delete estate --yes --dead-letters
         run ! drmqctl topics describe dlq.will.estate

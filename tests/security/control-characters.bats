@@ -33,7 +33,7 @@ is_harmless() {
         child=$!
         has_joined() { drmqctl groups describe named 2>/dev/null | grep -q FORGED; }
         wait_until has_joined
-        drmq-recv t -g worker -n 1 --exec "printf '%s' '$text' >&2; exit 100" 2>/dev/null
+        jobs_fail drmq-recv t -g worker -n 1 --exec "printf '%s' '$text' >&2; exit 100"
         wait_until drmq-recv dlq.worker.t -e --fail-if-empty >/dev/null
         run ! drmq-send "$text" x
         is_harmless <<<"$output"

@@ -233,7 +233,7 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         drmqctl acl add Group:all deny write --topic ticks --topic dead
         wait_until is_suspended
         drmq-send work one
-        timeout 30 drmq-recv work -g sqs --exec 'exit 100' -n 1
+        jobs_fail timeout 30 drmq-recv work -g sqs --exec 'exit 100' -n 1
         wait_until is_denied
         drmqctl acl remove Group:all deny write --topic dead
         [ "$(timeout 30 drmq-recv dead -n 1)" = one ]

@@ -62,7 +62,7 @@ with_ids() { seq "$1" "$2" | jq -c "{topic: $3, dedup_id: ., value: tostring}"; 
         drmqctl shards add
         as greedy drmqctl topics create wide --partitions 16
         for partition in 14 15; do drmq-send wide --partition $partition $partition; done
-        as greedy timeout 30 drmq-recv wide -g g --exec 'exit 100' -n 2
+        jobs_fail as greedy timeout 30 drmq-recv wide -g g --exec 'exit 100' -n 2
         wait_until drmqctl topics describe dlq.g.wide
         [ "$(timeout 30 drmq-recv dlq.g.wide -n 2 | sort | xargs)" = '14 15' ]
         drmqctl topics create rest --partitions 14
@@ -76,10 +76,10 @@ with_ids() { seq "$1" "$2" | jq -c "{topic: $3, dedup_id: ., value: tostring}"; 
         drmq-send t v
         add_user reader
         drmqctl acl allow reader read --topic t --group '*'
-        for i in {1..8}; do as reader drmq-recv t -g "g$i" --exec 'exit 100' -n 1; done
+        for i in {1..8}; do jobs_fail as reader drmq-recv t -g "g$i" --exec 'exit 100' -n 1; done
         wait_until is_reported
         [ "$(drmqctl topics list | grep -c '^dlq')" -le 4 ]
-        as modest drmq-recv t -g own --exec 'exit 100' -n 1
+        jobs_fail as modest drmq-recv t -g own --exec 'exit 100' -n 1
         wait_until drmqctl topics describe dlq.own.t
         as modest drmqctl topics create own
 

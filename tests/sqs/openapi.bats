@@ -11,7 +11,7 @@ teardown() { stop_gateway && stop_drmqd; }
 
 @test "the gateway does what its OpenAPI document says" {
         seq 50 | drmq-send orders
-        drmq-recv orders -g workers -n 1 --exec 'exit 100'
+        jobs_fail drmq-recv orders -g workers -n 1 --exec 'exit 100'
         drmq-recv orders -g readers --ordered -n 1
         drmqctl schedules add nightly orders --cron '0 3 1 1 *'
         PYTHONHASHSEED=0 timeout --kill-after=5 900 "$venv/schemathesis" --config-file "$BATS_TEST_DIRNAME/schemathesis.toml" \

@@ -47,7 +47,7 @@ holds() { # TEXT TOPIC [OPTION OF drmq-recv]...
 
         [ "$(timeout 60 drmq-recv jobs -g plain -e -f '%o %k:%v\n')" = "$expected" ]
         [ "$(timeout 60 drmq-recv jobs -g keyed --per-key 1 -e -f '%o %k:%v\n')" = "$expected" ]
-        timeout 60 drmq-recv jobs -g failing -n 1 --exec 'exit 100'
+        jobs_fail timeout 60 drmq-recv jobs -g failing -n 1 --exec 'exit 100'
         wait_until drmqctl topics describe dlq.failing.jobs
         timeout 60 drmq-recv dlq.failing.jobs -n 1 --json | jq -e '.headers["drmq-dead-priority"] == "2"'
 }

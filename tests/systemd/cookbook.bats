@@ -109,8 +109,8 @@ run_schedule() {
 @test "cron: per_key = 1 does not limit the group workers" {
         start_backups
         drmq-send other --key same 1 2
-        timeout 60 drmq-recv other -g workers -P 2 -n 2 --check --feed arg \
-                --exec 'touch "${1:?}"; until [ -e 1 ] && [ -e 2 ]; do sleep 0.05; done'
+        timeout 60 drmq-recv other -g workers -P 2 -n 2 --feed arg \
+                --exec 'touch "$1"; until [ -e 1 ] && [ -e 2 ]; do sleep 0.05; done'
 }
 
 mails() { grep -c '^<-s>' /var/mail/root; }

@@ -114,11 +114,11 @@ fill_messages() {
         drmq-recv numbers --single -g me -n 700 >/dev/null
         drmq-recv numbers -g workers -n 300 >/dev/null
         drmq-send jobs good poison
-        drmq-recv jobs -g billing -n 2 --exec '[ "$(cat)" = good ] || exit 100' 2>/dev/null
+        drmq-recv jobs -g billing -n 2 --exec '[ "$(cat)" = good ] || exit 100' 2>/dev/null || [ $? = 1 ]
         drmq-send later --delay 1d delayed
         drmq-send later --ttl 1d expiring
         drmq-send later failing
-        drmq-recv later -g retrying -n 2 --backoff 1h:1h --exec '[ "$(cat)" = expiring ]' 2>/dev/null
+        drmq-recv later -g retrying -n 2 --backoff 1h:1h --exec '[ "$(cat)" = expiring ]' 2>/dev/null || [ $? = 1 ]
         drmq-recv later -g leasing -n 1 --no-commit --lease 1h >/dev/null
         drmq-recv numbers -g paused -n 1 >/dev/null
         drmqctl groups pause paused >/dev/null
@@ -277,7 +277,7 @@ sqs() { # ACTION BODY [CONDITION]
 
 fill_jobs() {
         drmq-send mail --id order-1 failing
-        drmq-recv mail -g send -n 1 --backoff 1h:1h --exec 'echo no such user >&2; exit 3'
+        drmq-recv mail -g send -n 1 --backoff 1h:1h --exec 'echo no such user >&2; exit 3' || [ $? = 1 ]
         drmq-send mail cancelled low
         drmq-send mail --priority 3 high
         drmqctl jobs cancel mail 1
@@ -418,7 +418,7 @@ fill_ids() {
         [ "$(drmqctl topics describe ids --json | jq '[.partitions[].shard] | unique | length')" = 2 ]
         take ids -e
         unique dead 0 old
-        take ids -e --exec 'exit 100'
+        take ids -e --exec 'exit 100' || [ $? = 1 ]
         wait_until job_is ids dead '.state == "dead"'
         unique waiting 1 waiting
 }
@@ -442,14 +442,16 @@ fill_queues() {
 
         drmqctl topics create replaced snoozed reused turns deleted --partitions 1
         drmqctl topics create drmq-steps.deleted --with deleted
+        drmqctl topics alter replaced --cleanup acked
         for value in first second; do drmq-send replaced --id a --replace "$value"; done
+        drmqctl topics alter replaced --cleanup delete # so that its messages can be compared
 
         drmq-send snoozed one two
         drmqctl groups alter snoozed.g --queue snoozed --rate 1/d
         take snoozed -n 1 --snooze-status 75:1d --exec 'exit 75'
 
         drmq-send reused --id invoice --until-finished '{"task":"shop.invoice"}'
-        take reused -e --exec 'echo no such user >&2; exit 100'
+        take reused -e --exec 'echo no such user >&2; exit 100' || [ $? = 1 ]
         wait_until job_is reused invoice '.state == "dead"'
         drmq-send reused --id invoice --until-finished new
 
@@ -474,6 +476,7 @@ show_queues() { all_of timed --json | jq -c '[.topic, .offset, .value, .deliver_
 has_chained() { drmq-recv next -e | grep -qx chained; }
 
 check_queues() {
+        drmqctl topics alter replaced --cleanup acked
         drmq-send replaced --id a --replace third
         [ "$(take replaced -e)" = third ]
         job_is replaced 0:0 '.job == "0:2"'

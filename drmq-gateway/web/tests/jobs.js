@@ -21,7 +21,7 @@ await scenario("topics", async (page) => {
   await button(dialog, "Send").click();
   await shows(page.getByRole("main"), /stored at offset 0/);
 
-  await shell(`drmq-send mail poison junk; drmq-recv mail -g workers -e --exec 'echo "<i>no recipient</i>" >&2; exit 100' 2>/dev/null`);
+  await shell(`drmq-send mail poison junk; drmq-recv mail -g workers -e --exec 'echo "<i>no recipient</i>" >&2; exit 100' 2>/dev/null || [ $? = 1 ]`);
   await go(page, "jobs/list?group=workers&state=dead");
   await shows(jobs, /exit status 100.*<i>no recipient<\/i>\s+poison.*junk/s);
   await shows(jobs, /Waiting 0\s*Running 0\s*Delayed 1\s*Retrying 0\s*Dead 2/);

@@ -55,7 +55,7 @@ await scenario("jobs", async (page) => {
   await shows(main.locator(".page-header"), /cancelled/);
 
   await send("celery", [CELERY_JOB, CELERY_JOB, CELERY_JOB.slice(0, 401)].map((value) => ({ value })));
-  await shell("drmq-recv celery -g sqs -n 1 --exec 'exit 100' 2>/dev/null");
+  await shell("drmq-recv celery -g sqs -n 1 --exec 'exit 100' 2>/dev/null || [ $? = 1 ]");
   await go(page, "jobs/list?topic=celery");
   const call = /shop.greet.*args: \(42, '<b>Zoë<\/b>'\)\s+kwargs: \{'lang': 'de'\}/s;
   await shows(entry(page, "0:1"), call);

@@ -29,7 +29,7 @@ await scenario("topics", async (page) => {
     await post(`${queue}/nack`, { lease: await receive(), reject: true, reason });
   }
   for (const [value] of OUTPUTS) await post("topics/tasks/produce", { value });
-  await shell("drmq-recv tasks -g workers -e --exec 'cat >&2; exit 100' 2>/dev/null");
+  await shell("drmq-recv tasks -g workers -e --exec 'cat >&2; exit 100' 2>/dev/null || [ $? = 1 ]");
   await eventually(async () => assert.deepEqual((await shell("drmqctl jobs list workers tasks --state dead | cut -f 7")).split("\n"), lines));
 
   await go(page, "topics/dlq.workers.tasks");

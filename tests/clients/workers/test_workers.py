@@ -362,16 +362,14 @@ def test_a_worker_says_which_limits_differ_from_its_code(w, capfd):
 
 
 @case(SERIAL)
-def test_a_limit_for_the_whole_group_is_reported_by_the_tool_and_by_workers(w, capfd, monkeypatch):
+def test_a_limit_for_the_whole_group_is_reported_by_workers(w, capfd, monkeypatch):
     monkeypatch.setenv("DRMQ_BROKERS", w.node.brokers)
     undo, log = "drmqctl groups alter workers --rate=default", []
     w.send("true")
     try:
-        for is_new in True, False:
-            subprocess.run(["drmq-recv", w.queue.name, "-g", "workers", "-e", "--rate", "60/min"], timeout=60)
-            assert (undo in capfd.readouterr().err) == is_new
+        subprocess.run(undo.replace("default", "60/min").split(), check=True, timeout=60)
         w.start()
-        text = f"--rate=60/min, which another worker has set. To remove it, run: {undo}"
+        text = f"--rate=60/min, which an administrator has set. To remove it, run: {undo}"
         until(lambda: log.append(capfd.readouterr().err) or text in "".join(log))
     finally:
         subprocess.run(undo.split(), check=True, timeout=60)

@@ -252,7 +252,7 @@ lacks_topic() { ! has_topic "$1"; }
         cluster_until 30 lead_apart
         drmqctl topics create "$topic" other
         seq 2 | drmq-send "$topic"
-        timeout 30 drmq-recv "$topic" -g g --exec 'exit 100' -n 2
+        jobs_fail timeout 30 drmq-recv "$topic" -g g --exec 'exit 100' -n 2
         is_said() { grep -q "Dead letters of group g from topic $topic are waiting: " "$cluster/$(cluster_leader 1)/log"; }
         wait_until is_said
         drmqctl groups describe g --json | jq -e '.dying == 2 and (.why_dying | test("limits.partitions"))'

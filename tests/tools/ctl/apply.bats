@@ -328,7 +328,7 @@ END
         apply 0 "$kept|connections = 5|allow = write topic t|[user v]|[topic gone]|[group g]|tries = 2|[acl User:u]|deny = read topic t"
         drmqctl schedules add s t --every 1h
         drmq-send t poison
-        timeout 30 drmq-recv t -g w --tries 1 --rate 100/s --exec false -e || true
+        timeout 30 drmq-recv t -g w --tries 1 --rate 100/s --per-key 2 --exec false -e || true
         wait_until all_of dlq.w.t
         drmqctl topics create drmq-results.t drmq-steps.t --with t
         drmqctl users add cluster-join --admin --no-password
@@ -341,7 +341,7 @@ END
         [ "$(all_of dlq.w.t)" = poison ]
         [ "$(drmqctl topics list | wc -l)" -eq 4 ]
         drmqctl topics describe dlq.w.t --json | jq -e .retention_forever
-        drmqctl groups describe w --json | jq -e 'any(.settings[]; .setting == "rate")'
+        drmqctl groups describe w --json | jq -e '[.. | .setting? // empty] | contains(["per-key", "rate"])'
         drmqctl users list cluster-join
 
         # A dead-letter topic grows by itself, which must not invalidate an export.

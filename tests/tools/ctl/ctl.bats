@@ -298,8 +298,9 @@ on_terminal() {
 0|keeps the role user|drmqctl users add kept --if-not-exists --no-password --admin
 0|nothing can move|drmqctl node drain 1
 0||drmqctl node undrain 1
-0|--from has no effect|drmq-recv kept -g leases --from -1h -e
-0|--from has no effect|drmq-recv kept -g offsets --ordered --from -1h -e
+0|--from has no effect|drmq-recv kept -g leases --from end -e
+2|--from has no effect|drmq-recv kept -g leases --from -1h -e
+2|--from has no effect|drmq-recv kept -g offsets --ordered --from -1h -e
 0||drmq-recv kept -g new --from -1h -e
 0||drmq-recv kept --partition 0 --partition 0 -e
 2|takes only one value|drmq-recv kept --partition 0 --partition 1 -e

@@ -44,14 +44,14 @@ is_held() {
 @test "a running, retrying or retried job is unfinished, whatever other groups do" {
         drmqctl schedules add "$t" "$t" --every 1h --no-overlap
         drmqctl schedules run "$t"
-        work --exec "drmqctl schedules run $t 2>inside; exit 100"
+        jobs_fail work --exec "drmqctl schedules run $t 2>inside; exit 100"
         grep 'job 0:0 is unfinished' inside
         wait_until drmq-recv "dlq.workers.$t" -e --fail-if-empty
         drmqctl dlq redrive workers "$t"
         is_held 0
         work
         drmqctl schedules run "$t"
-        work --backoff 1h:1h --exec false
+        jobs_fail work --backoff 1h:1h --exec false
         timeout 60 drmq-recv "$t" -g audit -e
         is_held 2
 }
@@ -88,7 +88,7 @@ is_held() {
 @test "a dead, cancelled, purged or expired job is finished" {
         drmqctl schedules add "$t" "$t" --every 1h --no-overlap
         drmqctl schedules run "$t"
-        work --exec 'exit 100'
+        jobs_fail work --exec 'exit 100'
         drmqctl schedules run "$t"
         is_held 1
         drmqctl jobs cancel "$t" 0:1

@@ -33,7 +33,7 @@ recorded() { # OUTCOME
 
 @test "a run whose output the topic rejects is recorded as well" {
         drmqctl topics create output --with input --max-message-bytes 1K
-        work
+        jobs_fail work
         wait_until recorded dead
 }
 

@@ -14,7 +14,7 @@ teardown_file() { stop_drmqd; }
         drmq-send listed -H "drmq-task=$(printf %0256d 0)" '{"task":"json"}'
         drmq-send listed -H drmq-task= x
         drmqctl jobs show listed 0:0 --json | jq -e '.task == "last"'
-        timeout 60 drmq-recv listed -g workers -e --exec 'exit 100'
+        jobs_fail timeout 60 drmq-recv listed -g workers -e --exec 'exit 100'
         has_letters() { drmqctl dlq show workers listed --json | jq -se 'map(.task) == ["last", "json", null]'; }
         wait_until has_letters
         drmqctl jobs list workers listed --state dead --json | jq -se 'map(.task) == ["last", "json", null]'
@@ -34,7 +34,7 @@ teardown_file() { stop_drmqd; }
         drmqctl schedules add nightly nights --every 1h
         drmqctl schedules run nightly
         drmq-send nights other
-        timeout 60 drmq-recv nights -g workers -e --exec 'exit 100'
+        jobs_fail timeout 60 drmq-recv nights -g workers -e --exec 'exit 100'
         has_letters() { drmqctl dlq show workers nights --json | jq -se 'map(.task) == ["nightly", null]'; }
         wait_until has_letters
         drmqctl jobs show nights 0:0 --json | jq -e '.task == "nightly"'

@@ -429,7 +429,7 @@ serves_store() { # NODE
         start_drmqd_as redrive
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/redrive/socket
         drmq-send work one
-        timeout 30 drmq-recv work -g sqs --exec 'exit 100' -n 1
+        jobs_fail timeout 30 drmq-recv work -g sqs --exec 'exit 100' -n 1
         wait_until is_denied
         drmqctl acl allow ann write --topic dead
         [ "$(timeout 30 drmq-recv dead -n 1)" = one ]
@@ -449,7 +449,7 @@ serves_store() { # NODE
         drmqctl config set oidc.issuer http://localhost
         run ! is_suspended
         drmq-send work one
-        timeout 30 drmq-recv work -g sqs --exec 'exit 100' -n 1
+        jobs_fail timeout 30 drmq-recv work -g sqs --exec 'exit 100' -n 1
         [ "$(timeout 30 drmq-recv dead -n 1)" = one ]
         stop_drmqd outside
 }
@@ -487,8 +487,8 @@ serves_store() { # NODE
         tar -C "$(drmqd_dir future)" -xzf "$golden/clock/stopped.tar.gz"
         start_drmqd_as future
         socket=unix:$(drmqd_dir future)/socket
-        drmq-recv -b "$socket" timed -g shared -n 1 --exec 'exit 100'
-        drmq-recv -b "$socket" timed -g ordered --ordered -n 1 --exec 'exit 100'
+        jobs_fail drmq-recv -b "$socket" timed -g shared -n 1 --exec 'exit 100'
+        jobs_fail drmq-recv -b "$socket" timed -g ordered --ordered -n 1 --exec 'exit 100'
         drmq-recv -b "$socket" dlq.shared.timed dlq.ordered.timed -e --json >letters.json
         run drmqctl -b "$socket" topics purge timed --before 2060-01-01T00:00:00Z --yes
         kept=$(drmq-recv -b "$socket" timed -e | xargs)

@@ -40,7 +40,7 @@ JSON
         contents -e >original
 
         reject_all "$@"
-        expect 0
+        expect 1
         wait_until has_letters 5
         drmqctl dlq show g "$topic" --json >letters
         [ "$(jq -j '"\(.source_offset) \(.why) \(.exit_status) \(.deliveries) \(.stderr)"' letters)" = "$(seq -f '%g rejected 100 1 why' 0 4)" ]
@@ -64,14 +64,14 @@ JSON
 @test "ordered: the letter has the headers of any other, and there is no breaker" {
         use_real_jq
         drmq-send "$topic" first
-        drmq-recv "$topic" -g leased -e --exec 'exit 100'
+        jobs_fail drmq-recv "$topic" -g leased -e --exec 'exit 100'
         drmq-recv "$topic" -g g --ordered -e
         run_timeout drmqctl dlq show g "$topic"
         expect 0
 
         seq 120 | drmq-send "$topic"
         reject_all --ordered
-        expect 0
+        expect 1
         [ "$(dead value)" = "$(seq 120)" ]
         diff <(drmq-recv "dlq.leased.$topic" -n 1 --json | jq '.headers | keys_unsorted') \
                 <(drmq-recv "dlq.g.$topic" -n 1 --json | jq '.headers | keys_unsorted')
@@ -105,7 +105,7 @@ JSON
         add_user reader
         drmqctl acl allow reader read --topic "$topic"
         drmqctl acl allow reader read --group g
-        as reader drmq-recv "$topic" -g g --ordered -e --exec 'exit 100'
+        jobs_fail as reader drmq-recv "$topic" -g g --ordered -e --exec 'exit 100'
         [ "$(as reader drmqctl dlq show g "$topic" --json | jq -r .value)" = bad ]
 }
 
@@ -117,7 +117,7 @@ JSON
         wait_until grep -q 'waits for the dead letter' "$dir/err"
         [ "$(cat "$dir/ran")" = bad ]
         drmqctl topics delete other --yes
-        worker_exits 0
+        worker_exits 1
         [ "$(cat "$dir/ran")" = $'bad\ngood' ]
         [ "$(dead value)" = bad ]
 }
@@ -150,7 +150,7 @@ JSON
 @test "every --error applies, and dlq show lists what dlq delete then deletes" {
         drmq-send "$topic" --task a 'disk full' 'disk gone' 'memory full' ''
         drmq-send "$topic" --task b 'DISK is FULL'
-        timeout 60 drmq-recv "$topic" -g g -e --exec 'cat >&2; exit 100'
+        jobs_fail timeout 60 drmq-recv "$topic" -g g -e --exec 'cat >&2; exit 100'
         wait_until has_letters 5
         shown() { drmqctl dlq show g "$topic" --json "$@" | jq .source_offset | xargs; }
         [ "$(shown --error disk --error full)" = '0 4' ]

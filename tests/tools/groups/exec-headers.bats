@@ -79,9 +79,9 @@ DRMQ_HEADER___=u'
 @test "all standard error is passed on, and its end is recorded as whole characters" {
         drmq-send "$topic" x
         work 'yes é | head -n 200000 | tr -d "\n" >&2; printf end >&2; exit 100'
-        expect 0
+        expect 1
         # shellcheck disable=SC2154 # bats sets it
-        [ "$(printf %s "$stderr" | LC_ALL=C sed -z 's/drmq-recv: Message .* dead letter\n\?//' | wc -c)" = 400003 ]
+        [ "$(printf %s "$stderr" | LC_ALL=C sed -z 's/drmq-recv: Message .* dead letter\n\?//; s/drmq-recv: 1 job has failed//' | wc -c)" = 400003 ]
         drmqctl dlq show g "$topic" --json | jq -e '.stderr == "é" * 510 + "end"'
 }
 

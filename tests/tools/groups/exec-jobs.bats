@@ -32,22 +32,25 @@ has_state() { drmqctl jobs show --group g "$topic" "$1" --json | jq -e ".state =
 }
 
 @test "--feed arg passes any text as one argument, and other values become dead letters" {
-        values=('$(touch ran); `touch ran` "a  b" *' '-n' '' $'two\nlines\n' $'\xff' "$(printf '%131071s' x)")
+        values=('$(touch ran); `touch ran` "a  b" *' '-n' $'two\nlines\n' $'\xff' "$(printf '%131071s' x)")
         printf '%s\0' "${values[@]}" >wanted
         printf 'a\0b' >nul
         printf '%131072s' x >long
-        drmq-send "$topic" --file nul long
+        drmq-send "$topic" --file nul long /dev/null
+        drmq-send "$topic" --tombstone key
         drmq-send "$topic" -0 <wanted
         for mode in '' --ordered; do
                 : >got
                 # shellcheck disable=SC2086
                 group=${mode:+o} work '[ $# = 1 ] && { cat; printf "%s\0" "$1"; } >>got' --feed arg -e $mode
-                expect 0
+                expect 1
+                says '^drmq-recv: 4 jobs have failed'
+                says 'the value is empty, and .1 would be too; the message becomes a dead letter'
                 says 'NUL byte as an argument; the message becomes a dead letter'
                 cmp wanted got
         done
         [ ! -e ran ]
-        wait_until has_letters 2
+        wait_until has_letters 4
         drmqctl dlq show g "$topic" --json | jq -r .stderr | grep 'too long for an argument'
 }
 
@@ -57,16 +60,40 @@ has_state() { drmqctl jobs show --group g "$topic" "$1" --json | jq -e ".state =
         prints '<a><b><><c><d>'
 }
 
-@test "--check fails unless every job has succeeded in the end" {
+@test "a run that ends by itself fails unless every job has succeeded in the end" {
         drmq-send "$topic" a b
-        work '[ "$DRMQ_ATTEMPT" = 2 ]' --check -n 4
+        work '[ "$DRMQ_ATTEMPT" = 2 ]' -n 4
         expect 0
-        group=backing-off work 'grep -q a' --backoff 1h:1h --check -e
-        expect 1
-        says '1 job has failed'
-        group=ordered work 'exit 100' --ordered --check -e
+        for end in -e -n2 --idle=1ms; do
+                group=g${end%=*} work 'grep -q a' --backoff 1h:1h "$end"
+                expect 1
+                says '1 job has failed'
+        done
+        group=ordered work 'exit 100' --ordered -e
         expect 1
         says '2 jobs have failed'
+        group=unchecked work 'exit 100' --no-check -e
+        expect 0
+}
+
+@test "a worker without an end reports failed jobs in its exit status only with --check" {
+        for check in '' --check; do
+                drmq-send "$topic" a
+                # shellcheck disable=SC2086
+                start_worker "$topic" $check --exec 'exit 100'
+                wait_until has_letters $((${#check} > 0 ? 2 : 1))
+                kill "$worker"
+                worker_exits $((${#check} > 0))
+        done
+}
+
+@test "a command that asks the terminal for a password fails with that reason, and the next job runs" {
+        drmq-send "$topic" 'read -r password </dev/tty' 'stty -echo </dev/tty' 'touch ran'
+        run_timeout script -qec "trap '' TTIN TTOU; drmq-recv $topic -g g -e --tries 1 --exec sh" /dev/null </dev/null
+        expect 1
+        [ -e ran ]
+        wait_until has_letters 2
+        [ "$(dead stderr | grep -c 'asked the terminal for input, such as a password')" = 2 ]
 }
 
 @test "each dead letter is logged, also if the group's attempts were set elsewhere" {
@@ -135,7 +162,7 @@ verbose='seq 500000; touch printed; until [ -e go ]; do sleep 0.05; done; echo e
 
 @test "--end-cancelled ends only the cancelled command, with its children, and makes no dead letter" {
         drmq-send "$topic" a b
-        start_worker "$topic" -P 2 --tries 1 --lease 1h --end-cancelled --check -n 2 \
+        start_worker "$topic" -P 2 --tries 1 --lease 1h --end-cancelled -n 2 \
                 --exec 'trap "exit 0" TERM; tail -f /dev/null & echo $! >"pid$DRMQ_OFFSET"; wait'
         wait_until has_lines pid0 1
         wait_until has_lines pid1 1
@@ -153,7 +180,7 @@ verbose='seq 500000; touch printed; until [ -e go ]; do sleep 0.05; done; echo e
 }
 
 @test "options that cannot work are rejected" {
-        for wrong in '--feed arg' --check --end-cancelled '--pause-if-broken 1s' '--exec true --feed args' \
+        for wrong in '--feed arg' --check --no-check '--exec true --check --no-check' --end-cancelled '--pause-if-broken 1s' '--exec true --feed args' \
                 '--exec true --pause-if-broken 0' '--exec true --ordered --end-cancelled'; do
                 # shellcheck disable=SC2086
                 run_timeout drmq-recv "$topic" -g g $wrong
@@ -171,39 +198,32 @@ verbose='seq 500000; touch printed; until [ -e go ]; do sleep 0.05; done; echo e
         [ "$(zcat 'a b.log.gz')" = text ]
 }
 
-@test "a command that joins an empty argument to other text does not start, and other mistakes get a warning" {
-        mkdir -p uploads/old uploads/keep
+@test "a command that would not get the value does not start" {
         drmq-send "$topic" old
-        printf '%s\n' "topic = $topic" 'group = g' 'command = rm -rf "uploads/$1"' >conf
+        while IFS='|' read -r message options command; do
+                # shellcheck disable=SC2086
+                work "$command" -e $options
+                expect 2
+                says "$message"
+        done <<'END'
+has no argument. Add --feed=arg||cd "$1" && touch ran
+has no argument|--ordered|touch "ran$1"
+has no argument|--feed=line|[ -z "$1" ] || touch ran
+has no argument||touch ran "$@"
+is not replaced. Add --feed=arg||touch ran {}
+never uses it. Add|--feed=arg|touch ran
+instead of \{\}|--feed=arg|touch ran {}
+END
+        printf '%s\n' "topic = $topic" 'group = g' 'command = touch "ran-$1" "{}"' >conf
         run_timeout drmq-recv --config conf -e
         expect 2
         says 'Add "feed = arg"'
-        work 'rm -rf "uploads/$1"' -e --ordered
-        expect 2
-        says 'Add --feed=arg'
+        [ "$(echo ran*)" = 'ran*' ]
+
         run_timeout drmq-recv --config conf -e --feed arg
         expect 0
         silent
-        [ "$(ls uploads)" = keep ]
-
-        while IFS='|' read -r message feed command; do
-                work "$command" -e --feed "$feed"
-                expect 0
-                says "$message"
-        done <<'END'
-which is always empty|line|gzip "$1"
-is not replaced|raw|gzip {}
-never uses it. Add|arg|gzip
-instead of \{\}|arg|gzip {}
-END
-}
-
-@test "empty arguments get one warning, and the recipes' expansion fails their jobs" {
-        printf '\n\na\n' | drmq-send "$topic"
-        work 'echo "uploads/${1:?}"' --feed arg --tries 1 -e
-        prints uploads/a
-        [ "$(grep -c 'is empty, and so is' <<<"$stderr")" = 1 ]
-        wait_until has_letters 2
+        [ "$(echo ran*)" = ran-old ]
 }
 
 @test "a run with an end fails for as long as a job's command cannot be run" {
@@ -216,14 +236,14 @@ END
         group=pausing work ./missing -e --pause-if-broken 1ms
         expect 1
         drmqctl jobs run g "$topic" 0
-        work false -e --backoff 1h
+        work false -e --backoff 1h --no-check
         expect 0
 }
 
 @test "a command whose output is too large for a result runs once, and asking for the result fails" {
         drmq-send "$topic" --id large --keep-result 1h 1048577
         drmq-send "$topic" --id fits --keep-result 1h 1048576
-        timeout 60 drmq-recv "$topic" -g g -e --check --feed arg --exec 'echo >>runs; head -c "$1" /dev/zero' >out 2>err
+        timeout 60 drmq-recv "$topic" -g g -e --feed arg --exec 'echo >>runs; head -c "$1" /dev/zero' >out 2>err
         grep 'is done, but its result was too large' err
         [ "$(wc -l <runs) $(wc -c <out)" = '2 2097153' ]
         drmqctl jobs wait "$topic"

@@ -73,7 +73,7 @@ is_redelivered() {
 @test "frequent failures do not each wait for a stop signal" {
         seq 400 | drmq-send "$topic"
         run_timeout drmq-recv "$topic" -g g -e --tries 1 --exec false
-        expect 0
+        expect 1
 }
 
 @test "the message is held until the programs that the shell started have cleaned up" {

@@ -66,7 +66,7 @@ b|$topic 1 0 K 77 1"
         seq 2 | drmq-send "$topic"
         # shellcheck disable=SC2016
         work 'read -r v || true; echo "$v $DRMQ_DELIVERY"; [ "$v" = 2 ]' --tries 3
-        expect 0
+        expect 1
         [ "$(sort <<<"$output")" = $'1 1\n1 2\n1 3\n2 1' ]
         says "Message 0 of $topic/0, delivery 1: the command failed with exit status 1"
         [ "$(dead_letters)" = 1 ]
@@ -75,7 +75,7 @@ b|$topic 1 0 K 77 1"
 @test "exit 100: a dead letter at once" {
         drmq-send "$topic" x
         work 'echo once; exit 100'
-        expect 0
+        expect 1
         prints once
         [ "$(dead_letters)" = x ]
 }
@@ -291,7 +291,7 @@ b|$topic 1 0 K 77 1"
 @test "--to: more than a message holds is a failure" {
         drmq-send "$topic" x
         work 'yes' --to "$topic-out" --tries 2
-        expect 0
+        expect 1
         says 'printed more than the 8M limit for a message'
         [ "$(dead_letters)" = x ]
 }

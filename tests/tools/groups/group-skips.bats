@@ -208,3 +208,11 @@ fall_behind() {
         expect 0
         [ "$(grep -c "skipped 1 message of wide/" <<<"$stderr")" -eq 25 ]
 }
+
+@test "a message whose header --keep-headers cannot copy becomes a dead letter" {
+        drmqctl topics create "$topic"
+        printf '\x18\x00\x00\x00\x01\x02x\x02\x06a\x00b\x01' | send_batch 0 1
+        jobs_fail timeout 30 drmq-recv "$topic" -g g -e --exec cat --to "$topic-out" --keep-headers
+        wait_until has_letters 1
+        prints_nothing all_of "$topic-out"
+}

@@ -360,7 +360,7 @@ give_up() {
         export DRMQ_BROKERS
         drmqctl topics create "$topic" other
         seq 2 | drmq-send "$topic"
-        timeout 30 drmq-recv "$topic" -g "$group" --exec 'exit 100' -n 2
+        jobs_fail timeout 30 drmq-recv "$topic" -g "$group" --exec 'exit 100' -n 2
         is_said() { grep -q "Dead letters of group $group from topic $topic are waiting: .*dlq.$group.$topic cannot be created.*limits.partitions" "$(drmqd_dir small)/log"; }
         wait_until is_said
         describe() { drmqctl groups describe "$group" --json | jq -e "$1" >/dev/null; }

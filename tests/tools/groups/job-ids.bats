@@ -29,7 +29,7 @@ own_daemon() {
 shows() { drmqctl jobs show "$topic" "$1" --json "${@:3}" | tee /dev/stderr | jq -en "input | $2"; } # JOB FILTER [OPTION]...
 take() { timeout 60 drmq-recv "$topic" -g g -e "$@"; }
 kill_job() { # JOB
-        take --exec 'echo no luck >&2; exit 100'
+        jobs_fail take --exec 'echo no luck >&2; exit 100'
         wait_until shows "$1" '.state == "dead"'
 }
 with_ids() { seq "$@" | sed 's/.*/{"dedup_id":"job-&","value":"&"}/'; }
@@ -83,7 +83,7 @@ with_ids() { seq "$@" | sed 's/.*/{"dedup_id":"job-&","value":"&"}/'; }
 @test "the retry of another group does not take a job's result, and cancelling follows it" {
         drmq-send "$topic" --id a --keep-result 1h --result-group billing a
         drmq-recv "$topic" -g billing -e --exec cat
-        take --exec 'exit 100'
+        jobs_fail take --exec 'exit 100'
         wait_until shows a '.state == "done"'
         wait_until drmqctl dlq retry g "$topic" a
         shows a '.state == "done" and .group == "billing" and .job == "0:0"'
@@ -94,7 +94,7 @@ with_ids() { seq "$@" | sed 's/.*/{"dedup_id":"job-&","value":"&"}/'; }
         [ "$(take)" = "" ]
         # Without a known job, the command must not retry all dead letters.
         drmq-send "$topic" --id b b
-        take --exec 'exit 100'
+        jobs_fail take --exec 'exit 100'
         wait_until shows b '.state == "dead"' --group g
         run_timeout drmqctl dlq retry g "$topic" unknown
         expect 1
@@ -255,7 +255,7 @@ forget_ids() { with_ids "${1}01" "${1}20" | drmq-send "$topic" --json --partitio
         drmq-send "$topic" --id a --until-finished first
         drmq-recv "$topic" -g workers -n 1 --no-commit --lease 1h
         for _ in {1..20}; do
-                take --exec 'exit 100'
+                jobs_fail take --exec 'exit 100'
                 wait_until drmqctl dlq retry g "$topic" a
         done
         drmq-send "$topic" --id a --until-finished second
@@ -272,9 +272,11 @@ forget_ids() { with_ids "${1}01" "${1}20" | drmq-send "$topic" --json --partitio
 }
 
 @test "drmq-send warns of the options that it cannot apply to a message" {
-        run_timeout drmq-send "$topic" --json --until-finished <<<'{"value":"a","dedup_id":"a"} {"value":"b"} {"value":"c"}'
-        expect 0
-        [ "$(grep -c 'until-finished has no effect' <<<"$stderr")" = 1 ]
+        for option in --replace --until-finished; do
+                run_timeout drmq-send "$topic" --json $option <<<'{"value":"a","dedup_id":"a"} {"value":"b"} {"value":"c"}'
+                expect 7
+                says "$option needs a \"dedup_id\" in every object"
+        done
         for option in --acks=leader --acks=none --linger=1s --batch=1K; do
                 run_timeout drmq-send "$topic" --id=$option $option a
                 expect 0

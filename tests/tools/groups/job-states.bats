@@ -24,7 +24,7 @@ is_empty() { drmqctl topics describe "$topic" --json | jq -e '.partitions[0] | .
 
 @test "each job has one state, without a worker and after its message is deleted" {
         drmq-send "$topic" good bad
-        receive -n 2 --exec 'grep -q good || exit 100'
+        jobs_fail receive -n 2 --exec 'grep -q good || exit 100'
         wait_until is_empty
         [ "$(why 0 1)" = "acknowledged dead" ]
         drmqctl jobs show "$topic" 1 --json | jq -e '[.state, .attempts] == ["dead", 1]'

@@ -27,7 +27,7 @@ own_daemon() {
 }
 
 # Each job is a shell script.
-work() { timeout 60 drmq-recv "$topic" -g g -e --exec sh; }
+work() { timeout 60 drmq-recv "$topic" -g g -e --no-check --exec sh; } # the wait reports the failures
 waits() { run_timeout drmqctl jobs wait "$topic" "${@:2}" && expect "$1"; } # STATUS [ARGUMENT]...
 checks() { run_timeout drmqctl groups check "${@:2}" && expect "$1"; }      # STATUS ARGUMENT...
 has_left() { [ "$(drmqctl jobs wait "$topic" --timeout 1ms --json "${@:2}" | jq .unfinished)" = "$1" ]; }
@@ -111,6 +111,7 @@ start_wait() {
         drmq-recv "$topic" -g g -e >/dev/null
         drmq-send "$topic" 'exit 100'
         work
+        drmqctl topics alter "$topic" --cleanup acked
         drmq-send "$topic" --id next --replace --delay 1h true
         start_wait
         wait_until grep -q '1 failed' err
@@ -143,17 +144,18 @@ start_wait() {
 }
 
 @test "a wait for a topic fails if retention deletes its jobs, with a group or without, and after a replacement" {
-        for options in '--group g' '--cleanup acked --group g' '--cleanup delete'; do
+        for options in 'delete --group g' 'acked --group g' delete; do
                 topic+=x
                 # shellcheck disable=SC2086
-                drmqctl topics create "$topic" --partitions 2 $options
+                drmqctl topics create "$topic" --partitions 2 --cleanup $options
+                drmqctl topics alter "$topic" --cleanup acked # for --replace
                 drmq-send "$topic" --partition 0 a b
                 drmq-send "$topic" --partition 1 --id c --replace c
                 rm -f err
                 start_wait
                 drmq-send "$topic" --id c --replace d
                 drmq-send "$topic" --partition 0 later
-                drmqctl topics alter "$topic" --retention 1s
+                drmqctl topics alter "$topic" --retention 1s --cleanup "${options%% *}"
                 worker_exits 1
                 grep '3 jobs have been deleted unfinished by retention' err
                 run ! grep cancelled err
@@ -251,7 +253,7 @@ start_wait() {
         waits 0 0
         drmq-send "$topic" --keep-result 1h 'echo one' 'exit 100'
         work
-        drmq-recv "$topic" -g other -e --exec 'exit 100'
+        jobs_fail drmq-recv "$topic" -g other -e --exec 'exit 100'
         waits 0 1
         waits 1 1 --group other
         prints ''
@@ -388,7 +390,7 @@ between_requests() {
         fail_in_other() {
                 drmq-send "$topic" --keep-result 1h true 'exit $code'
                 code=0 work
-                code=100 timeout 60 drmq-recv "$topic" -g other -e --exec sh
+                code=100 jobs_fail timeout 60 drmq-recv "$topic" -g other -e --exec sh
                 waits 1 --group other
         }
         between_requests fail_in_other 'drmqctl dlq retry other "$topic"' 4 1 --group other
@@ -401,5 +403,5 @@ between_requests() {
                 drmq-send "$topic" other
         }
         between_requests succeed_unrecorded \
-                'drmq-recv "$topic" -g g -e --exec "exit 100"; ! drmqctl jobs wait "$topic"' 0 0
+                'drmq-recv "$topic" -g g -e --no-check --exec "exit 100"; ! drmqctl jobs wait "$topic"' 0 0
 }

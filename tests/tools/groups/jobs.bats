@@ -42,7 +42,7 @@ state_of() { drmqctl groups why "$1" "$topic" "$2" --json | jq -r .state; }
 lag_of() { drmqctl groups list --json | jq --arg g "$1" --arg t "$topic" 'select(.group == $g and .topic == $t) | .lag'; }
 
 kill_all() { # N
-        timeout 60 drmq-recv "$topic" -g g -e --exec 'echo no luck >&2; exit 100'
+        jobs_fail timeout 60 drmq-recv "$topic" -g g -e --exec 'echo no luck >&2; exit 100'
         wait_until has_jobs dead "$1"
 }
 
@@ -347,7 +347,7 @@ kill_all() { # N
 
 @test "groups that read by offset and missing groups get a clear error" {
         drmq-send "$topic" a
-        drmq-recv "$topic" -g g --ordered -e --exec 'exit 100'
+        jobs_fail drmq-recv "$topic" -g g --ordered -e --exec 'exit 100'
         for command in "dlq retry g $topic" "jobs run g $topic 0" "jobs list g $topic --state ready"; do
                 # shellcheck disable=SC2086
                 run_timeout drmqctl $command

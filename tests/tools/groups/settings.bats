@@ -43,15 +43,35 @@ take() { drmq-recv -g "$group" --no-commit --idle 500ms "$@" | wc -l; }
 @test "a concurrency holds for all partitions and topics, and for a worker without the option" {
         fill "$topic" 4
         fill "$topic-b" 1
-        [ "$(take "$topic" --concurrency 3 --lease 1h)" = 3 ]
+        [ "$(take "$topic" "$topic-b" --concurrency 3 --lease 1h)" = 3 ]
         [ "$(take "$topic" "$topic-b")" = 0 ]
         [ "$(settings)" = 'concurrency 3 worker' ]
         [ "$(drmqctl groups why "$group" "$topic-b" 0 --json | jq -r .limited_by)" = "the group's concurrency limit of 3" ]
 
         drmqctl groups alter "$group" --concurrency 5
-        [ "$(take "$topic" --concurrency none)" = 2 ]
+        [ "$(take "$topic" "$topic-b" --concurrency none)" = 2 ]
         drmqctl groups alter "$group" --concurrency default
-        [ "$(take "$topic")" = 7 ]
+        [ "$(take "$topic" "$topic-b")" = 19 ]
+}
+
+@test "with one topic, a limit is that queue's, and it is refused if it would have no effect or reach other queues" {
+        fill "$topic" 1
+        fill "$topic-b" 1
+        [ "$(take "$topic" --concurrency 3 --lease 1h)" = 3 ]
+        [ "$(take "$topic-b" --lease 1h)" = 12 ]
+        [ "$(take "$topic")" = 0 ]
+        [ "$(take "$topic" --concurrency none)" = 9 ]
+
+        for limit in rate=5/s concurrency=50 fair=on; do
+                run -2 drmq-recv "$topic-[b]" -g "$group" -e "--$limit"
+                [[ $output == *"and so for $topic too"*"drmqctl groups alter $group"* ]]
+                drmq-recv "$topic" "$topic-b" -g "$group" -e "--$limit"
+                drmq-recv "$topic" -g "$group" -e "--$limit"
+                run -2 drmq-recv "$topic" -g "$group" -e "--${limit%=*}=none"
+                [[ $output == *"has --$limit for all of its queues"*"drmqctl groups alter $group --${limit%=*}=default"* ]]
+                drmqctl groups alter "$group" "--${limit%=*}=default"
+                drmq-recv "$topic" -g "$group" -e "--${limit%=*}=none"
+        done
 }
 
 @test "a rate from a worker file holds messages back until it is raised" {
@@ -62,9 +82,9 @@ take() { drmq-recv -g "$group" --no-commit --idle 500ms "$@" | wc -l; }
         acknowledged() { [ "$(field .acknowledged)" = 1 ]; }
         wait_until throttled
         wait_until acknowledged
-        [ "$(drmqctl groups why "$group" "$topic" 3 --partition 0 --json | jq -r .limited_by)" = "the group's rate limit of 1/h" ]
+        [ "$(drmqctl groups why "$group" "$topic" 3 --partition 0 --json | jq -r .limited_by)" = "the queue's rate limit of 1/h" ]
 
-        drmqctl groups alter "$group" --rate 20/s
+        drmqctl groups alter "$group" --queue "$topic" --rate 20/s
         wait $!
         [ "$(field .acknowledged)" = 12 ]
 }
@@ -83,24 +103,25 @@ take() { drmq-recv -g "$group" --no-commit --idle 500ms "$@" | wc -l; }
         run -1 drmqctl groups describe "$group"
 }
 
-@test "a worker needs the manage right to change a limit, but not to repeat it" {
+@test "a worker needs the manage right to change a limit of the whole group, but not to repeat it" {
         TCP=$(cat "$(drmqd_dir)/address")
         export TCP
         fill "$topic" 1
         add_user eve
         drmqctl acl allow eve read --topic "$topic" --group "$group"
         for limit in rate=1/24h concurrency=1 per-key=1; do
-                denied eve "acl allow USER manage --group $group" drmq-recv "$topic" -g "$group" -n 1 "--$limit"
+                denied eve "acl allow USER manage --group $group" drmq-recv "$topic*" -g "$group" -n 1 "--$limit"
         done
         run -1 drmqctl groups describe "$group"
 
-        timeout 30 drmq-recv "$topic" -g "$group" -n 1 --rate 100/s
+        timeout 30 drmq-recv "$topic*" -g "$group" -n 1 --rate 100/s
         drmqctl groups alter "$group" --concurrency 8
-        as eve drmq-recv "$topic" -g "$group" -n 1 --rate 100/s --concurrency 1 --per-key none
-        denied eve 'may not manage' drmq-recv "$topic" -g "$group" -n 1 --rate none
+        as eve drmq-recv "$topic*" -g "$group" -n 1 --rate 100/s --concurrency 1 --per-key none
+        denied eve 'may not manage' drmq-recv "$topic*" -g "$group" -n 1 --rate none
 
+        as eve drmq-recv "$topic" -g "$group" -n 1 --fair
         drmqctl acl allow eve manage --group "$group"
-        as eve drmq-recv "$topic" -g "$group" -n 1 --rate 200/s
+        as eve drmq-recv "$topic*" -g "$group" -n 1 --rate 200/s
         [[ $(settings) == *'rate 200/s'* ]]
 }
 

@@ -48,7 +48,7 @@ receives() { [[ " $(receive -n 4) " == *" $1 "* ]]; }
 
 @test "a worker says that it has stored --fair" {
         drmq-recv "$topic" -g "$group" --fair -e 2>said
-        grep -F 'Stored --fair=on for all topics' said
+        grep -F "Stored --fair=on for $topic and all workers" said
 }
 
 @test "turning it on and off over a backlog neither repeats nor strands a job" {

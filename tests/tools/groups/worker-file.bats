@@ -19,7 +19,7 @@ setup() {
         printf '%s\r\n' '[worker]' "topic = $topic" group=g "command=grep good" parallelism=1 "brokers=$DRMQ_BROKERS" from=1 \
                 tries=1 backoff=1ms lease=5s "to=$topic-out" keep_headers=yes stop_timeout=1s >w.conf
         DRMQ_BROKERS=unix:none run_timeout drmq-recv --config w.conf -e
-        expect 0
+        expect 1
         [ "$(all_of "$topic-out" -f '%v %h')" = 'good trace=42' ]
         wait_until all_of "dlq.g.$topic"
         [ "$(all_of "dlq.g.$topic")" = bad ]

@@ -30,7 +30,7 @@ teardown() {
         drmq-send "$topic" --delay 1h later
         seq 30 | drmq-send "$topic"
         run_timeout drmq-recv "$topic" -g g -e -P 3 --backoff 1h --exec 'read -r v; echo "$v"; [ "$v" != 7 ]'
-        expect 0
+        expect 1
         sort -n <<<"$output" | cmp - <(seq 30)
 }
 

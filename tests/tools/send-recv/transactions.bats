@@ -124,7 +124,7 @@ teardown() { end_transaction KILL; }
 
         printf '%s\n' g:7 h:8 | drmq-send gaps -K : --partition 1
         [ "$(all_of gaps --from -2 -g "$topic-ordered" --ordered | sort | xargs)" = '2 3 7 8' ]
-        run -0 all_of gaps --from -2 -g "$topic-unequal"
+        run -1 all_of gaps --from -2 -g "$topic-unequal"
         [[ $output == *'fewer than 2 messages from some partitions'* ]]
 }
 
@@ -157,7 +157,7 @@ teardown() { end_transaction KILL; }
                 6.*) ;;
                 *) echo "out$n" ;;
                 esac'
-        expect 0
+        expect 1
         says 'Message 1 .* printed more than'
         [ "$(all_of "$topic-out" --json | jq -r '"\(.key):\(.value):\(.headers.h)"' | xargs)" = \
                 'k1:out1:v k2:out2:v k3:out3:v k5:out5:v k7:out7:v k8:out8:v' ]

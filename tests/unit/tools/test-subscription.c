@@ -108,16 +108,9 @@ int drmq_topics_readable(drmq_client *c, const struct drmq_topic_info **ret, siz
 }
 
 /* No test here starts at the last messages. */
-void last_for_leases(drmq_client *c,
-                     const char *topic,
-                     usec_t timeout_usec,
-                     enum drmq_from *from,
-                     int64_t *value) {
-        (void) c;
-        (void) topic;
-        (void) timeout_usec;
-        (void) value;
+int last_for_leases(drmq_client *, const char *, bool, usec_t, enum drmq_from *from, int64_t *) {
         ASSERT_TRUE(*from != DRMQ_FROM_LAST);
+        return 0;
 }
 
 int drmq_member_subscribe_start(drmq_member *m,

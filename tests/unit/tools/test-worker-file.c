@@ -68,11 +68,11 @@ TEST(running_out_of_memory_is_reported) {
         }
 }
 
-/* Returns J if $1 is joined, W if it is a word, U if it is used in another way, B for a {}, and otherwise N. */
+/* Returns A if the command needs $1, U if it may use it in another way, B for a {}, and otherwise N. */
 static int kind_of(const char *command) {
         const struct argument_use u = argument_use_of(command);
 
-        return u.is_joined ? 'J' : u.is_word ? 'W' : u.may_use ? 'U' : u.has_braces ? 'B' : 'N';
+        return u.needs ? 'A' : u.may_use ? 'U' : u.has_braces ? 'B' : 'N';
 }
 
 TEST(the_use_of_the_argument_is_found) {
@@ -80,39 +80,40 @@ TEST(the_use_of_the_argument_is_found) {
                 char kind;
                 const char *command;
         } cases[] = {
-                { 'J', "rm -rf \"uploads/$1\"" },
-                { 'J', "rm -rf uploads/${1}" },
-                { 'J', "rm -rf \"uploads/${1:?}\"" },
-                { 'J', "rm -rf \"$1\"/*" },
-                { 'J', "rm -rf \"$dir/$@\"" },
-                { 'J', "set -euo pipefail; flac -o \"${1%.wav}.flac\"" },
-                { 'J', "cp -- \"in/$1\" ." },
-                { 'J', "find . -name \"x$1\"" },
-                { 'J', "echo eval set; x=\"$(cat \"in/$1\")\"" },
-                { 'J', "echo `cat in/$1`" },
-                { 'J', "tool --file=$1" },
-                { 'J', "echo \"it's $1\"" },
-                { 'J', "case $x in a) rm \"u/$1\";; esac" },
-                { 'J', "cat <<E | tee \"u/$1\"\nit's\nE\ntrue" },
-                { 'J', "rm -f \"$*\"*" },
-                { 'J', "[ -d \"u/$1\" ] && rm -rf \"u/$1\"" },
-                { 'J', "[ \"$1\" != keep ] && rm -rf \"u/$1\"" },
-                { 'J', "echo -n \"$1\"; rm \"u/$1\"" },
-                { 'J', "echo \"${#x} $* $1\"" },
-                { 'W', "logger \"$0 $*: started\"; exec tool" },
-                { 'W', "tool --options=\"${@}\"" },
-                { 'W', "if [ -n \"$1\" ]; then cat \"in/$1\"; else cat; fi" },
-                { 'W', "test -z \"$1\" || cd \"jobs/$1\"; make" },
-                { 'W', "[ \"$1\" = \"\" ] || cd \"jobs/$1\"; make" },
-                { 'W', "if [ \"x$1\" = x ]; then cat; else cat \"$1\"; fi" },
-                { 'W', "[ $# -eq 0 ] || cd \"jobs/$1\"; make" },
-                { 'W', "[ ${#} -eq 0 ] || cd \"jobs/$1\"; make" },
-                { 'W', "gzip -- \"$1\"" },
-                { 'W', "gzip \"\"$1 >\"$1\"" },
-                { 'W', "file=$1; test -n \"$file\"" },
-                { 'W', "exec tool \"$@\"" },
-                { 'W', "echo \"$(basename \"$1\")\"" },
-                { 'W', "cat <<-E\n\tu/$1\n\tE" },
+                { 'A', "rm -rf \"uploads/$1\"" },
+                { 'A', "rm -rf uploads/${1}" },
+                { 'A', "cd \"$1\" && rm ./*" },
+                { 'A', "rm -rf \"uploads/${1:?}\"" },
+                { 'A', "rm -rf \"$1\"/*" },
+                { 'A', "rm -rf \"$dir/$@\"" },
+                { 'A', "set -euo pipefail; flac -o \"${1%.wav}.flac\"" },
+                { 'A', "cp -- \"in/$1\" ." },
+                { 'A', "find . -name \"x$1\"" },
+                { 'A', "echo eval set; x=\"$(cat \"in/$1\")\"" },
+                { 'A', "echo `cat in/$1`" },
+                { 'A', "tool --file=$1" },
+                { 'A', "echo \"it's $1\"" },
+                { 'A', "case $x in a) rm \"u/$1\";; esac" },
+                { 'A', "cat <<E | tee \"u/$1\"\nit's\nE\ntrue" },
+                { 'A', "rm -f \"$*\"*" },
+                { 'A', "[ -d \"u/$1\" ] && rm -rf \"u/$1\"" },
+                { 'A', "[ \"$1\" != keep ] && rm -rf \"u/$1\"" },
+                { 'A', "echo -n \"$1\"; rm \"u/$1\"" },
+                { 'A', "echo \"${#x} $* $1\"" },
+                { 'A', "logger \"$0 $*: started\"; exec tool" },
+                { 'A', "tool --options=\"${@}\"" },
+                { 'A', "if [ -n \"$1\" ]; then cat \"in/$1\"; else cat; fi" },
+                { 'A', "test -z \"$1\" || cd \"jobs/$1\"; make" },
+                { 'A', "[ \"$1\" = \"\" ] || cd \"jobs/$1\"; make" },
+                { 'A', "if [ \"x$1\" = x ]; then cat; else cat \"$1\"; fi" },
+                { 'A', "[ $# -eq 0 ] || cd \"jobs/$1\"; make" },
+                { 'A', "[ ${#} -eq 0 ] || cd \"jobs/$1\"; make" },
+                { 'A', "gzip -- \"$1\"" },
+                { 'A', "gzip \"\"$1 >\"$1\"" },
+                { 'A', "file=$1; test -n \"$file\"" },
+                { 'A', "exec tool \"$@\"" },
+                { 'A', "echo \"$(basename \"$1\")\"" },
+                { 'A', "cat <<-E\n\tu/$1\n\tE" },
                 { 'U', "rm \"u/${1:-none}\" \"u/${1-x}\" ${1:+\"-f$1\"} \"u/${x:-$1}\"" },
                 { 'U', "f() { rm \"u/$1\"; }; f \"$(cat)\"" },
                 { 'U', "function f { rm \"u/$1\"; }" },
