@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Changes the groups of a topic at random, and compares the group that decides with the model."""
+"""Changes the groups of a topic at random, and compares the group that decides, and the guessed one, with the model."""
 import json
 import random
 
@@ -27,9 +27,13 @@ class Example:
     def create(self, name: str, creator: str) -> None:
         headers = {"Authorization": f"Bearer {self.cluster.tokens[WRITER]}"}
         headers |= {"Drmq-Only-Sends": "1"} if creator == "sender" else {}
-        body = {"num_partitions": 1} | ({"group": name} if creator != "nobody" else {})
+        headers |= {"Drmq-Tasks": "1"} if creator == "app" else {}
+        declares = creator in ("sender", "administrator")
+        body: dict[str, object] = {"num_partitions": 1}
+        body |= {"group": name} if declares else {}
         require(self.cluster.request("POST", f"/topics/{self.topic}", body, headers)[0] == 201, "Cannot create a topic")
-        if creator != "nobody":
+        self.model.guess = "workers" if creator == "app" else None
+        if declares:
             self.model.declare(name, is_sender=creator == "sender")
         self.tool(WRITER, "schedules", "add", self.topic, self.topic, "--every=100d", "--no-overlap")
         self.tool(WRITER, "schedules", "run", self.topic)
@@ -38,6 +42,13 @@ class Example:
         """The group takes the only job, and never finishes it."""
         self.http.call(WRITER, "POST", f"/consumer-groups/{name}/topics/{self.topic}/receive", {"lease_ms": HOUR_MS})
         self.model.join(name)
+
+    def run_tasks(self, name: str) -> None:
+        """Like join, for the worker of an app."""
+        headers = {"Authorization": f"Bearer {self.cluster.tokens[WRITER]}", "Drmq-Tasks": "1"}
+        path = f"/consumer-groups/{name}/topics/{self.topic}/receive"
+        require(self.cluster.request("POST", path, {"lease_ms": HOUR_MS}, headers)[0] == 200, "Cannot receive")
+        self.model.join(name, runs_tasks=True)
 
     def declare(self, name: str, user: str) -> None:
         user = WRITER if name == "workers" else user
@@ -57,15 +68,17 @@ class Example:
             require(done.returncode == 0, done.stderr)
             self.model.has_commit = True
 
-    def view(self) -> tuple[str | None, bool]:
+    def view(self) -> tuple[str | None, bool, str | None]:
         job, _ = self.tool(WRITER, "jobs", "show", self.topic, "0:0", "--json")
         schedule, _ = self.tool(WRITER, "schedules", "list", self.topic, "--json")
-        return json.loads(job)["group"], json.loads(schedule)["unfinished_job"] is None
+        topic, _ = self.tool(WRITER, "topics", "describe", self.topic, "--json")
+        is_finished = json.loads(schedule)["unfinished_job"] is None
+        return json.loads(job)["group"], is_finished, json.loads(topic)["guessed_group"]
 
     def do(self, operation: str, *arguments: str) -> None:
         self.history.append(f"{operation}{arguments}")
         getattr(self, operation)(*arguments)
-        expected = self.model.decider(), self.model.counts_commit()
+        expected = self.model.decider(), self.model.counts_commit(), self.model.guess
         waiting.until(lambda: self.view() == expected, LIMIT, lambda: f"{self.history}: {self.view()}, not {expected}")
 
 
@@ -78,8 +91,9 @@ def run(cluster: Cluster, http: Http, seed: int) -> None:
     cluster.await_metadata()
     for number in range(EXAMPLES):
         example = Example(cluster, http, f"deciders{number}")
-        example.do("create", rng.choice(NAMES), rng.choice(["nobody", "sender", "sender", "administrator"]))
+        example.do("create", rng.choice(NAMES), rng.choice(["nobody", "sender", "sender", "administrator", "app", "app"]))
         for name in rng.choices(NAMES, k=STEPS):
             steps: list[tuple[str, ...]] = [
-                ("join", name), ("declare", name, WRITER), ("declare", name, MANAGER), ("delete", name), ("commit",)]
-            example.do(*rng.choices(steps, weights=[3, 3, 1, 3, 1])[0])
+                ("join", name), ("run_tasks", name), ("declare", name, WRITER), ("declare", name, MANAGER),
+                ("delete", name), ("commit",)]
+            example.do(*rng.choices(steps, weights=[2, 2, 3, 1, 3, 1])[0])

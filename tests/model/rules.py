@@ -526,6 +526,7 @@ class Groups:
     declared: str | None = None
     replaced: str | None = None  # the declared group takes over wherever this one decides
     successor: str | None = None
+    guess: str | None = None  # a sender of tasks has named no group; this one holds the jobs, but decides nothing
     has_commit: bool = False  # an ordered group has finished the job of a schedule
 
     def decider(self) -> str | None:
@@ -541,7 +542,14 @@ class Groups:
     def add(self, name: str) -> None:
         self.by_age += [name] * (name not in self.by_age)
 
-    def join(self, name: str) -> None:
+    def awaited(self) -> str | None:
+        """The queue keeps every job for this group, whatever other groups have read."""
+        return None if self.guess in self.by_age else self.guess
+
+    def join(self, name: str, runs_tasks: bool = False) -> None:
+        """A worker of tasks corrects a guess, unless the guessed group has joined. A mere reader never does."""
+        if runs_tasks and self.awaited():
+            self.guess = name
         self.add(name)
         self.joined.add(name)
 
@@ -551,7 +559,7 @@ class Groups:
             self.replaced = self.declared if may_write and self.declared != "workers" else None
         if name != self.declared or may_write:
             self.of_senders = self.of_senders | {name} if is_sender else self.of_senders - {name}
-        self.declared = name
+        self.declared, self.guess = name, None
         self.hand_over()
         self.add(name)
         self.hand_over()
@@ -566,6 +574,7 @@ class Groups:
         self.joined.discard(name)
         self.of_senders.discard(name)
         self.successor = None if self.successor == name else self.successor
+        self.guess = None if self.guess == name else self.guess
         if self.declared == name:
             self.declared = self.replaced = None
         self.hand_over()
