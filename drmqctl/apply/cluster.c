@@ -9,6 +9,7 @@
 #include "base/logging.h"
 #include "base/companions.h"
 #include "base/queue-scope.h"
+#include "base/text/job-decline.h"
 #include "cli/connect.h"
 #include "drmqctl/apply/plan.h"
 
@@ -239,7 +240,7 @@ static bool is_defined_in_code(const struct drmq_schedule *s) {
         for (size_t i = 0; n > 0 && s->name[n] && i < s->n_headers; i++) {
                 const struct drmq_header *h = s->headers + i;
 
-                if (streq(h->name, "x-drmq-app") && h->value_size == n &&
+                if (streq(h->name, SCHEDULE_HEADER_APP) && h->value_size == n &&
                     memcmp(h->value, s->name, n) == 0)
                         return true;
         }

@@ -5,15 +5,17 @@
 #include <stdio.h>
 
 #include "api/jobs/unjoined.h"
+#include "api/queues.h"
 #include "api/schedule-overlap.h"
 #include "base/companions.h"
-#include "base/guessed-group.h"
 #include "base/logging.h"
 #include "base/text/job-decline.h"
 #include "dlq/job-text.h"
 #include "state/groups/leases/attempts.h"
 
 #define NAMED_MAX 20u
+/* The queues of which status asks for the guessed group, with a request for each. */
+#define GUESSES_ASKED_MAX 1000u
 /* The partitions in which status looks for declined jobs, so that it stays quick. */
 #define SEARCHED_MAX 200u
 
@@ -56,36 +58,43 @@ struct output *problems_rows(const struct problem_list *l) {
         return o;
 }
 
-static bool awaits_guess(const struct drmq_topic_usage *u) {
-        for (size_t i = 0; i < u->topic->n_partitions; i++)
-                if (streq(u->partitions[i].pinned_state ?: "", GUESSED_GROUP_STATE))
-                        return true;
-        return false;
+static bool guesses_default(drmq_client *c, const char *topic) {
+        char guess[TOPIC_NAME_MAX + 1];
+
+        return client_guessed_group(c, topic, guess, sizeof(guess)) >= 0 &&
+               streq(guess, RESULT_GROUP_DEFAULT);
 }
 
-/* Names the queues with jobs that are not among the topics that are @read, or that lack their guessed group. */
+/* @read has a key for each topic with a group. Its value is true if RESULT_GROUP_DEFAULT is among them. */
+static void note_reader(json_t *read, const char *topic, const char *group) {
+        if (!json_is_true(json_object_get(read, topic)))
+                (void) json_object_set_new(
+                        read, topic, json_boolean(streq(group, RESULT_GROUP_DEFAULT)));
+}
+
+/* Names the queues with jobs that have no group, or that lack their guessed one. */
 static int name_unjoined(drmq_client *c, const json_t *read, size_t *n_named) {
         const struct drmq_topic_usage *topics;
-        size_t n;
+        size_t n, n_asked = 0;
         const int r = drmq_topics_usage(c, /* name= */ NULL, &topics, &n);
 
         for (size_t i = 0; r >= 0 && i < n; i++) {
                 const char *name = topics[i].topic->name;
-                const bool is_read = json_object_get(read, name);
+                const json_t *has_default = json_object_get(read, name);
 
                 if (topics[i].settings[DRMQ_SETTING_CLEANUP] != DRMQ_CLEANUP_ACKED ||
-                    topics[i].n_messages == 0 || companion_origin(name) ||
-                    (is_read && !awaits_guess(topics + i)) || (*n_named)++ >= NAMED_MAX)
+                    topics[i].n_messages == 0 || companion_origin(name))
                         continue;
-                if (is_read)
+                if (!has_default && (*n_named)++ < NAMED_MAX)
+                        log_notice("Queue %s has jobs, and no worker has joined it", name);
+                else if (json_is_false(has_default) && n_asked++ < GUESSES_ASKED_MAX &&
+                         guesses_default(c, name) && (*n_named)++ < NAMED_MAX)
                         log_notice(
                                 "Queue %s keeps its jobs for group " RESULT_GROUP_DEFAULT
                                 ", which has not joined it. "
                                 "If its workers have another group, run: drmqctl topics alter %s --group GROUP",
                                 name,
                                 name);
-                else
-                        log_notice("Queue %s has jobs, and no worker has joined it", name);
         }
         return r;
 }
@@ -98,11 +107,11 @@ void problems_name_unserved(drmq_client *c) {
         const int r = drmq_groups_survey(c, /* group= */ NULL, /* wait_usec= */ 0, &s);
 
         for (size_t i = 0; r >= 0 && i < s->n_positions; i++)
-                (void) json_object_set_new(read, s->positions[i].topic, json_true());
+                note_reader(read, s->positions[i].topic, s->positions[i].group);
         for (size_t i = 0; r >= 0 && i < s->n_queues; i++) {
                 const struct drmq_group_info *g = s->queues + i;
 
-                (void) json_object_set_new(read, g->topic, json_true());
+                note_reader(read, g->topic, g->group);
                 if (g->n_members_all > 0 || g->n_left <= g->n_delayed ||
                     companion_origin(g->topic) ||
                     (named && streq(named->group, g->group) && streq(named->topic, g->topic)))

@@ -18,6 +18,7 @@ cases() {
 }
 
 @test "workers declare the schedules of the code, and a command prunes them" { cases schedules; }
+@test "a new queue keeps its jobs for the workers that its sender guesses" { cases guesses; }
 @test "hooks surround jobs and processes, in any declared queue" { cases hooks; }
 @test "code reads counts and failed jobs, and pings" { cases counts; }
 @test "the guide's app is reloaded by watchfiles and tsx" { cases reload; }

@@ -64,10 +64,10 @@ def node(name: str, *settings: str) -> Iterator[str]:
     os.environ.update(before)
 
 
-def post(path: str, body: Any, action: str = "") -> Any:
+def post(path: str, body: Any, action: str = "", has_tasks: bool = False) -> Any:
     """Without a body, the request is a GET."""
     with serving("gateway", ["drmq-gateway", "-b", os.environ["KAFKA"], "--listen=127.0.0.1:0"]) as address:
-        native = {"Idempotency-Key": "k", "Drmq-Confirm-From": "2"}
+        native = {"Idempotency-Key": "k", "Drmq-Confirm-From": "2"} | ({"Drmq-Tasks": "1"} if has_tasks else {})
         headers = {"X-Amz-Target": f"AmazonSQS.{action}"} if action else native
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(f"http://{address}{path}", data, headers)
@@ -229,6 +229,14 @@ def declared_groups(t: str) -> Probe:
     t += "-acked"
     sh(f"drmqctl topics create {t} --cleanup acked --group {t}-old; drmqctl topics alter {t} --group {t}")
     return fields(f"topics describe {t}", "group", t)
+
+
+@kind
+def guessed_groups(t: str) -> Probe:
+    t += "-acked"
+    post(f"/topics/{t}", dict(num_partitions=1, cleanup="acked"), has_tasks=True)
+    sh(f"drmq-send {t} job; drmq-recv {t} -g {t} -e")
+    return fields(f"topics describe {t}", "guessed_group messages", "['workers', 1]")
 
 
 @kind

@@ -10,6 +10,7 @@ from rules import Groups, require
 
 WRITER, MANAGER = USERS[0], "mallory"  # the second may alter a topic, but not write to it
 NAMES = "workers", "billing", "billing", "mail", "mail", "audit"
+CREATORS = "nobody", "sender", "sender", "administrator", "app", "app"
 EXAMPLES, STEPS = 16, 7
 
 
@@ -91,7 +92,7 @@ def run(cluster: Cluster, http: Http, seed: int) -> None:
     cluster.await_metadata()
     for number in range(EXAMPLES):
         example = Example(cluster, http, f"deciders{number}")
-        example.do("create", rng.choice(NAMES), rng.choice(["nobody", "sender", "sender", "administrator", "app", "app"]))
+        example.do("create", rng.choice(NAMES), rng.choice(CREATORS))
         for name in rng.choices(NAMES, k=STEPS):
             steps: list[tuple[str, ...]] = [
                 ("join", name), ("run_tasks", name), ("declare", name, WRITER), ("declare", name, MANAGER),

@@ -11,7 +11,14 @@ import { type AroundJob, ProcessHooks, inOwnScope, runAround } from "./jobs/hook
 import { type Outcome, type Performer, type RunningJob, type TaskJob, UnknownTask, runningJobs } from "./jobs/job.js";
 import { type FailedJob, type QueueCounts, counts, failed, ping } from "./jobs/monitor.js";
 import { ATTEMPTS, BACKOFF, DEFAULT_POLICY, type Policy, type RetryOptions, policyOf } from "./jobs/policy.js";
-import { type Schedules, addSchedule, declareSchedules, newSchedules } from "./jobs/schedules.js";
+import {
+  type Schedules,
+  addSchedule,
+  declareSchedules,
+  declineScheduled,
+  lacksSchedule,
+  newSchedules,
+} from "./jobs/schedules.js";
 import { type Headers, traced } from "./jobs/trace.js";
 import { type DeadCallback, OnDead } from "./worker/dead.js";
 import { workHere } from "./worker/local.js";
@@ -134,6 +141,7 @@ export class App {
     this.#idsPerTask = idsPerTask;
     this.#client = new Client(options, true);
     this.#onDead = new OnDead(this.#client, this.#codec, this.#prefixOf);
+    this.#client.taskQueues = this.#queues;
   }
 
   /**
@@ -369,6 +377,7 @@ export class App {
   };
 
   async #perform(job: RunningJob): Promise<Outcome> {
+    if (lacksSchedule(this.#schedules, job)) return declineScheduled(this.#client, job);
     const complaints: string[] = [];
     const runAfter = async (error: unknown) => {
       for (const hook of this.#after) {

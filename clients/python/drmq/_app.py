@@ -302,6 +302,7 @@ class App:
             queue = self._new_queue(name)
             queue._limits = self._limits.setdefault(name, {})
             queue._exempt_in, queue._ids_per_task = None, self._ids_per_task
+            queue._has_tasks = lambda: name == self._default_queue or name in self._known_queues()
             self._queues[name] = queue
         return self._queues[name]
 
@@ -440,6 +441,7 @@ class App:
             except UnknownTask as unknown:
                 raise UnknownTask(f"{unknown}, and a before_job hook failed: {error!r}") from error
             raise
+        self._schedules.check_job(job, self.queue)
         return self._find(name)
 
     def _run(self, job: Job) -> None:

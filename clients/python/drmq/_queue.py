@@ -340,8 +340,9 @@ class Queue:
         self._limits = values.limits_of(rate, concurrency)
         self.name, self.group = name, "workers" if group is None else group
         self._result_group = group  # None leaves the choice to the broker
-        self._declared_group = group  # for a new topic; the default group of a sender is only a guess
+        self._declared_group = group  # for a new topic
         self._only_sends = True
+        self._has_tasks: Callable[[], bool] = bool  # if so, a new topic without a declared group gets a guessed one
         self._ids_per_task = False  # an app sets it for its queues
         self._own_gateway = default_gateway(url, default_token(token, token_file), ca)
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
@@ -643,7 +644,7 @@ class Queue:
                 headers = {"Drmq-Only-Sends": "1"} if self._only_sends else None
                 self._request("POST", self._path, encode(settings | {"group": self._declared_group}), headers=headers)
                 return
-        self._request("POST", self._path, encode(settings))
+        self._request("POST", self._path, encode(settings), headers={"Drmq-Tasks": "1"} if self._has_tasks() else None)
 
     def _create(self, again: bool = False) -> None:
         """Creates a missing topic so that it deletes finished jobs. A send would create one that keeps them."""

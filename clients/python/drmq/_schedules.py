@@ -7,12 +7,13 @@ import threading
 import time
 from collections.abc import Callable
 from typing import Any
+from urllib.parse import quote
 
-from ._base.errors import GatewayError
+from ._base.errors import Error, GatewayError
 from ._base.gateway import backoff
 from ._base.log import log
 from ._base.values import SCHEDULE_HEADER, Duration, encode, milliseconds
-from ._jobs.job import Job
+from ._jobs.job import CancelledJob, Job, UnknownTask
 from ._queue import Queue
 from ._worker.source import Source
 
@@ -28,6 +29,23 @@ def check_name(app: str, cure: str = "") -> None:
         raise ValueError(
             f"The name of an App must be 1 to 64 letters, digits, dashes or underscores, not {app!r}{cure}"
         )
+
+
+def is_removed(queue: Queue, name: str) -> bool:
+    try:
+        queue._gateway.once("GET", f"/schedules/{quote(name, safe='')}")
+    except GatewayError as error:
+        if error.status == 404:
+            return True
+        raise
+    return False
+
+
+def remove(queue: Queue, row: dict[str, Any]) -> None:
+    """Removes a schedule with its declined job. A running job may finish, and workers cancel any others."""
+    queue.unschedule(row["name"])
+    if row.get("last_state") == "declined":
+        queue._cancel([row["unfinished_job"]])
 
 
 class Schedules:
@@ -57,6 +75,26 @@ class Schedules:
             name = f"{valid[: NAME_MAX - 9]}-{hashlib.sha256(task.encode()).hexdigest()[:8]}"
         job = {"data": {"task": task, "args": []}, "headers": {APP_HEADER: self.app}}
         self._wanted[name] = queue, options | job | {"priority": int(options["priority"] or 0)}
+
+    def check_job(self, job: Job, queue_of: Callable[[str], Queue]) -> None:
+        """Declines a job of one of the app's schedules that this code lacks, because newer code may have it.
+
+        If the cluster no longer has the schedule either, no worker would ever run the job, so it is cancelled.
+        """
+        if APP_HEADER not in (job._message["headers"] or ()) or job.headers.get(APP_HEADER) != self.app:
+            return
+        name = job.headers.get(SCHEDULE_HEADER) or ""
+        if not name.startswith(f"{self.app}.") or name in self._wanted or name in map(self._copy_of, self._wanted):
+            return
+        try:
+            if is_gone := is_removed(queue := queue_of(job.queue), name):
+                queue._cancel([job.id])
+        except Error as error:
+            is_gone = False
+            log.warning("Cannot cancel job %s if schedule %s has been removed: %s", job, name, error)
+        if is_gone:
+            raise CancelledJob(f"schedule {name} has been removed")
+        raise UnknownTask(f"This worker has no schedule {name}. If it was deleted from the code, {PRUNE}")
 
     def check_owners(self, jobs: list[Job], known: set[str]) -> None:
         """Warns once for each other app whose scheduled jobs are among those that a worker has received."""
@@ -150,7 +188,7 @@ class Schedules:
                 log.warning("Schedule %s is no longer in the code. To remove it, %s", name, PRUNE)
             elif not is_declared:  # its task may have been renamed
                 log.warning("Schedule %s is kept until all others can be declared", name)
-            elif attempt("remove", name, queue_of(row["topic"]).unschedule, name):
+            elif attempt("remove", name, remove, queue_of(row["topic"]), row):
                 log.info("Removed schedule %s", name)
             else:
                 is_complete = False
@@ -160,10 +198,14 @@ class Schedules:
         mark = headers.get(APP_HEADER) if isinstance(headers := row.get("headers"), dict) else None
         return bool(mark == self.app and row["name"].startswith(f"{self.app}."))
 
+    def _copy_of(self, name: str) -> str:
+        """The name of the schedule's temporary copy, while it moves to the queue that this code wants."""
+        return f"{self.app}.moving-{hashlib.sha256(f'{name}/{self._wanted[name][0]}'.encode()).hexdigest()[:8]}"
+
     def _store(self, queue_of: Callable[[str], Queue], name: str, stored: dict[str, Any], moves: bool) -> None:
         """A schedule cannot change its queue. A temporary copy proves the new definition, and runs if a move fails."""
         topic, options = self._wanted[name]
-        copy = f"{self.app}.moving-{hashlib.sha256(f'{name}/{topic}'.encode()).hexdigest()[:8]}"
+        copy = self._copy_of(name)
         queue, old = queue_of(topic), stored.get(name) or stored.get(copy, {})
         if old and not self._owns(old) and old.get("value") != encode(options["data"]):
             raise GatewayError(f"The name is used by another schedule, of queue {old['topic']}", 409)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The group and the policy of a queue that the library creates."""
 
+import asyncio
 import functools
 import json
 from typing import Any
@@ -87,3 +88,12 @@ def test_the_declaration_of_a_sender_yields_to_a_group_that_has_joined(drmq_node
     with drmq.Queue("served", group="audit").worker(print):
         until(lambda: json.loads(ctl("jobs show served 0:0 --group audit --json"))["state"] == "done")
     assert json.loads(ctl("jobs show served 0:0 --json"))["group"] == "billing"
+
+
+@pytest.mark.parametrize("level, guess", [(14, None), (15, "workers")])
+def test_a_queue_of_tasks_gets_a_guess_from_level_15(level: int, guess: str | None) -> None:
+    with TemporaryNode(f"--set=cluster.feature_level={level}") as node:
+        queue = (app := drmq.App("shop", url=node.url, token="")).queue("shop")
+        queue._is_exempt = True
+        asyncio.run(app.task(name="task")(lambda: None).send_async())
+        assert queue._request("GET", "/topics/shop").get("guessed_group") == guess

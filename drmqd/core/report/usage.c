@@ -145,7 +145,8 @@ int usage_fill(const struct broker *b,
         char guess[TOPIC_NAME_MAX + 1];
 
         /* Any other guess names a group that is about to join. */
-        if (status->first_offset < status->next_offset &&
+        if (p && p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED &&
+            status->first_offset < status->next_offset &&
             guess_is_awaited(b, s, status->partition_id, guess) &&
             streq(guess, RESULT_GROUP_DEFAULT)) {
                 status->slowest_reader = (char *) RESULT_GROUP_DEFAULT;

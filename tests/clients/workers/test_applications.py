@@ -138,6 +138,140 @@ def test_schedules(shop):
     assert shop.schedules().keys() == last.keys() - {"shop.manual"} | {"other"}
 
 
+def test_schedules_that_the_code_lacks(shop):
+    def row():
+        return shop.schedules()["shop.old"]
+
+    def unfinished():
+        counts = shop.node.queue("tasks").counts()
+        return sum(getattr(counts, state) for state in ("ready", "running", "retrying"))
+
+    def deploy(**tasks):
+        shop.define(other={}, **tasks)
+        return shop.start()
+
+    def deploy_without(**tasks):
+        worker = deploy(**tasks)
+        until(lambda: row()["last_state"] == "declined")
+        return worker
+
+    shop.define(old={"every": "1s"})
+    assert shop.start("--prune-schedules").wait(60) == 0
+    until(lambda: row()["fired"] >= 2)
+    worker = deploy_without(old={})
+    skipped = row()["skipped"]
+    until(lambda: row()["skipped"] > skipped)
+    before = row()
+    until(lambda: row()["skipped"] >= before["skipped"] + 2)
+    assert row()["fired"] == before["fired"] and "has no schedule shop.old" in log()
+    until(lambda: re.search("Schedule shop.old skips .* decline .* --prune-schedules", subprocess.run(
+        ["drmqctl", "status"], capture_output=True, text=True, timeout=60).stderr))
+    assert stop(worker) == 0 and "ran\n" not in log()
+
+    # That may have been the old worker of a rolling deployment. A new one runs all jobs, and the schedule resumes.
+    worker = deploy(old={"every": "1s"})
+    until(lambda: row()["fired"] > before["fired"] and log().count("ran\n") > before["fired"])
+    assert stop(worker) == 0
+    until(lambda: unfinished() >= 2)
+
+    assert stop(deploy_without()) == 0
+    until(lambda: row()["last_state"] == "declined")
+    job = shop.node.queue("tasks").job(row()["unfinished_job"])
+    assert shop.start("--prune-schedules").wait(60) == 0 and not shop.schedules()
+    assert job.info().state in ("cancelled", "gone") and unfinished() > 0
+    worker = shop.start()
+    until(lambda: unfinished() == 0)
+    assert stop(worker) == 0 and "ran\n" not in log()
+    assert "shop.old has been removed" in log() and "left to" not in log()
+    assert shop.node.queue("tasks").counts().dead == 0
+
+
+def described(topic):
+    return json.loads(ctl(f"topics describe {topic} --json"))
+
+
+def archive(topic):
+    return subprocess.check_output(["drmq-recv", topic, "-g", "archive", "-e", "--exec", "echo read"], timeout=60)
+
+
+def await_deletions(shop):
+    """Returns once the node has deleted the job of a queue that is younger than all others."""
+    shop.node.queue("probe").send(1)
+    archive("probe")
+    until(lambda: described("probe")["messages"] == 0)
+
+
+GUESSES = """
+t, first = app.task(name="t")(lambda *_: print("ran")), app.task(name="first", queue="first")
+define = lambda queue: app.task(name=queue, queue=queue)(lambda *_: print("ran"))
+chained, parts, done, timed = map(define, ("chained", "parts", "done", "timed"))
+first = first(lambda: (chained.chain(), drmq.current_job().chain(drmq.Queue("plain"), {"task": "x"})) and None)
+t.all = lambda: (t.send(), first.send(), parts.batch([1], then=done), timed.schedule("s", every="1d")) and 0
+""", """
+import { Queue, currentJob } from "drmq";
+const define = (queue) => app.task(queue, { queue }, () => console.log("ran"));
+export const t = app.task("t", () => console.log("ran"));
+const [chained, parts, done, timed] = ["chained", "parts", "done", "timed"].map(define);
+const first = app.task("first", { queue: "first" }, () => {
+  chained.chain();
+  currentJob().chain(new Queue("plain"), { task: "x" });
+});
+t.all = () =>
+  Promise.all([t.send(), first.send(), parts.batch([[1]], { then: done }), timed.schedule("s", { every: "1d" })]);
+"""
+
+
+def test_guesses_keep_the_jobs_of_every_new_queue(shop):
+    ctl("config set groups.join_grace off")
+    shop.write(*GUESSES)
+    shop.log_in("shop", "read,write --topic *", "read --group workers")
+    assert shop.evaluate("t.all()", "await t.all() && 0") == 0
+    worker = shop.start("--queues=first,parts")
+    until(lambda: "plain" in ctl("topics list") and all(described(q)["messages"] for q in ("plain", "chained", "done")))
+    assert stop(worker) == 0
+    ctl("schedules run s")
+    waiting = "tasks", "chained", "done", "timed"
+    assert all(archive(topic) == b"read\n" for topic in (*waiting, "plain"))
+    await_deletions(shop)
+    assert {(row["guessed_group"], row["messages"]) for row in map(described, waiting)} == {("workers", 1)}
+    assert described("plain")["guessed_group"] is None and "guess" not in ctl("export")
+    assert "group workers" in described("tasks")["pinned"]
+
+    ctl("config set groups.join_grace 1s")
+    until(lambda: "Queue tasks keeps its jobs for group workers" in subprocess.run(
+        ["drmqctl", "status"], capture_output=True, text=True, timeout=60).stderr)
+    ctl("topics alter timed --group archive")
+    shop.start("--queues=tasks,chained,done")
+    until(lambda: log().count("ran\n") == 3 and not any(described(topic)["messages"] for topic in waiting))
+
+
+def test_guesses_yield_to_the_workers_of_another_group(shop):
+    def is_done(number):
+        return json.loads(ctl(f"jobs show tasks 0:{number} --json"))["state"] == "done"
+
+    ctl("config set groups.join_grace off")
+    shop.define(t={})
+    shop.log_in("sender", "read,write --topic tasks")
+    ctl("acl add sender deny read --group *")
+    queue, data = shop.node.queue("tasks"), {"task": "t", "args": []}
+    assert shop.evaluate("app.tasks['t'].options(id=1).send().id",
+                         "(await app.declare('t').options({ id: '1' }).send()).id") == "0:0"
+    with drmq.Queue("tasks", group="billing").worker(print):
+        until(lambda: is_done(0))
+        await_deletions(shop)
+        assert described("tasks")["messages"] == 1
+        for number in 1, 2:  # the guess decides nothing, so a unique job is free again
+            assert queue.send(data, id="a", until_finished=True).id == f"0:{number}"
+            until(lambda: is_done(number))
+
+    del shop.env["DRMQ_TOKEN"]
+    for name, sign in ("shop.py", "="), ("shop.mjs", ":"):
+        Path(name).write_text(Path(name).read_text().replace(f"name{sign}", f"group{sign}'billing', name{sign}", 1))
+    shop.start()
+    until(lambda: described("tasks")["messages"] == 0)
+    assert described("tasks")["guessed_group"] == "billing"
+
+
 def test_denied_schedules_stop_no_worker(shop):
     ctl("topics create tasks")
     shop.log_in("reader", "read --topic tasks", "read --group workers")

@@ -575,6 +575,21 @@ serves_store() { # NODE
         [[ $deciders == $'mail\nnew' && $output != *dlq.* ]]
 }
 
+@test "a directory remembers the guessed groups" {
+        local DRMQ_BROKERS data
+
+        data=$(drmqd_dir guesses)/data
+        mkdir "$(drmqd_dir guesses)"
+        tar -C "$(drmqd_dir guesses)" -xzf "$golden/guesses/stopped.tar.gz"
+        drmqctl log verify "$data"
+        as_of "$data" start_drmqd_as guesses
+        export DRMQ_BROKERS=unix:${data%data}socket
+        guesses=$(for topic in awaited corrected; do drmqctl topics describe "$topic" --json; done | jq -r .guessed_group)
+        run drmq-recv awaited -g workers -e
+        stop_drmqd guesses
+        [[ $guesses == $'workers\nbilling' && $output == a ]]
+}
+
 @test "a directory remembers which group decides results" {
         local socket
 

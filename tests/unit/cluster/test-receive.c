@@ -8,6 +8,7 @@
 #include "client/once.h"
 #include "client/topic-cache.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/groups/guessed.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmq.h"
 #include "tests/lib/cluster-fixture.h"
@@ -1091,6 +1092,56 @@ TEST(delays_back_offs_snoozes_and_extended_leases_end_on_time, .timeout_sec = 12
                 }
                 settle(receipt, SETTLE_ACK, 0);
         }
+        end();
+}
+
+static void join_as(const char *group, uint32_t reader) {
+        struct leaser *v;
+
+        ASSERT_OK(leaser_new(worker.roster,
+                             &worker.topics,
+                             &(struct receiver_config){ .group = group,
+                                                        .topic = "t",
+                                                        .n_max = 1,
+                                                        .lease_ms = LONG_MS,
+                                                        .reader = reader,
+                                                        .timeout_usec = TIMEOUT_USEC },
+                             /* on_change= */ nullptr,
+                             nullptr,
+                             &v));
+        ASSERT_OK(receive_end(v));
+        cluster_fixture_run(&f, 10 * USEC_PER_SEC);
+}
+
+static uint64_t first_offset(void) {
+        return state_partition(shard_of(0)->state, partition_at(0)->id)->first_offset;
+}
+
+TEST(no_time_or_restart_ends_a_guess_but_a_worker_of_tasks_does, .timeout_sec = 120) {
+        Drmq__Proto__TopicAlterRequest m = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
+        Drmq__Proto__TopicSetting guess = DRMQ__PROTO__TOPIC_SETTING__INIT;
+
+        cluster_fixture_init(&f, 1);
+        cluster_fixture_run(&f, 20 * USEC_PER_SEC);
+        client_begin(&sender);
+        client_begin(&worker);
+        SEND();
+        guess.config = (char *) GUESSED_GROUP_FIRST;
+        m.name = (char *) "t";
+        m.setting = (Drmq__Proto__TopicSetting *[]){ &guess };
+        m.n_setting = 1;
+        ASSERT_EQ(request(SHARD_METADATA, FRAME_TOPIC_ALTER, &m), DRMQ_ERROR_NONE);
+        set_topic(POLICY_CLEANUP, CLEANUP_ACKED);
+        settle(take(LONG_MS), SETTLE_ACK, 0);
+        cluster_fixture_run(&f, 6 * USEC_PER_MINUTE);
+        restart();
+        join_as("g", READER_WORKER);
+        ASSERT_EQ(first_offset(), 0);
+
+        join_as("g", READER_OF_TASKS);
+        RUN_UNTIL(first_offset() == 1);
+        join_as("other", READER_OF_TASKS);
+        ASSERT_TRUE(topic_guesses(partition_at(0)->topic, "g"));
         end();
 }
 

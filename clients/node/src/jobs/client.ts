@@ -165,6 +165,8 @@ export class Client {
   longPolls = 0;
   /** The queues for which this process has workers, so that it knows their group. */
   readonly served = new Set<string>();
+  /** The queues of an App's tasks. A new one without a declared group gets a guessed one. */
+  taskQueues: ReadonlySet<string> = new Set();
   readonly #resultGroup?: string;
   readonly timeout: number;
   readonly #own: ReturnType<typeof connect>;
@@ -375,7 +377,7 @@ export class Client {
     });
   }
 
-  /** The group that a new topic declares. The default group of a sender is only a guess. */
+  /** The group that a new topic declares. A sender does not declare its default group. */
   declaredGroup(topic: string): string | undefined {
     return this.served.has(topic) ? this.group : this.#resultGroup;
   }
@@ -388,7 +390,10 @@ export class Client {
       (error: GatewayError) => ignoring(403, 404)(error) ?? error.status,
     );
     if (status === 200) return;
-    const headers = this.served.has(topic) ? undefined : { "Drmq-Only-Sends": "1" };
+    const headers = {
+      ...(!this.served.has(topic) && { "Drmq-Only-Sends": "1" }),
+      ...(this.taskQueues.has(topic) && { "Drmq-Tasks": "1" }),
+    };
     const post = (group?: string) =>
       this.connection.gateway.retry(
         { method: "POST", path, headers, body: encode({ num_partitions: 1, cleanup: "acked", group }) },

@@ -3,8 +3,10 @@
 import { createHash } from "node:crypto";
 import { DrmqError, GatewayError, isRetriable } from "../base/errors.js";
 import { type Address, backoff } from "../base/gateway.js";
-import { APP_HEADER, encode, isTemporalDuration, milliseconds } from "../base/values.js";
+import { APP_HEADER, SCHEDULE_HEADER, encode, isTemporalDuration, milliseconds } from "../base/values.js";
 import { Client, type ScheduleOptions } from "./client.js";
+import { type Outcome, type RunningJob, UnknownTask } from "./job.js";
+import { cancelJobs } from "./results.js";
 
 const NAME_MAX = 249;
 const CHECK_MS = 60_000;
@@ -13,7 +15,15 @@ const PRUNE = "run the worker's command with --prune-schedules";
 type Log = (message: string) => void;
 type Wanted = { name: string; queue: string; data: object; options: ScheduleOptions };
 type Failure = { name: string; error: Error };
-type Stored = { name: string; topic: string; state: string; value?: string; headers?: Record<string, unknown> };
+type Stored = {
+  name: string;
+  topic: string;
+  state: string;
+  value?: string;
+  headers?: Record<string, unknown>;
+  last_state?: string | null;
+  unfinished_job?: string | null;
+};
 /** It is JSON, because the parent process of drmq-tasks-node gets a copy. */
 export type Schedules = { app?: string; group?: string; wanted: Wanted[] };
 
@@ -52,6 +62,46 @@ export function addSchedule({ app, wanted }: Schedules, task: string, queue: str
     if (isTemporalDuration(options[option])) asJson[option] = milliseconds(option, options[option]);
   }
   wanted.push({ name, queue, data: { task, args: [] }, options: asJson });
+}
+
+/** The name of a schedule's temporary copy, while it moves to the queue that this code wants. */
+const copyOf = (app: string | undefined, { name, queue }: Wanted) =>
+  `${app}.moving-${createHash("sha256").update(`${name}/${queue}`).digest("hex").slice(0, 8)}`;
+
+/** Whether the job is from one of the App's schedules that this code does not have. */
+export function lacksSchedule({ app, wanted }: Schedules, { message: { headers } }: RunningJob): boolean {
+  const name = headers[SCHEDULE_HEADER];
+  if (typeof name !== "string" || headers[APP_HEADER] !== app || !name.startsWith(`${app}.`)) return false;
+  return !wanted.some((one) => one.name === name) && !wanted.some((one) => copyOf(app, one) === name);
+}
+
+/**
+ * Declines such a job, because newer code may have its schedule. If the cluster no longer has the schedule either, no
+ * worker would ever run the job, so it is cancelled.
+ */
+export async function declineScheduled(client: Client, job: RunningJob): Promise<Outcome> {
+  const name = job.headers[SCHEDULE_HEADER];
+  const outcome = await job.run(() => {
+    throw new UnknownTask(`This worker has no schedule ${name}. If it was deleted from the code, ${PRUNE}`);
+  });
+  try {
+    await client.connection.gateway
+      .retry({ method: "GET", path: `/schedules/${encodeURIComponent(name)}` }, 0)
+      .catch(async (error: unknown) => {
+        if (!(error instanceof GatewayError && error.status === 404)) throw error;
+        await cancelJobs(client, job.queue, [job.id]);
+        outcome.log = `is cancelled, because schedule ${name} has been removed`;
+      });
+  } catch (error) {
+    outcome.log += `\nCannot cancel it if the schedule has been removed: ${error}`;
+  }
+  return outcome;
+}
+
+/** Removes a schedule with its declined job. A running job may finish, and workers cancel any others. */
+async function remove(client: Client, { name, topic, last_state, unfinished_job }: Stored): Promise<void> {
+  await client.unschedule(topic, name);
+  if (last_state === "declined" && unfinished_job) await cancelJobs(client, topic, [unfinished_job]);
 }
 
 const list = async (client: Client) =>
@@ -148,8 +198,9 @@ export async function reconcile(
   };
 
   /** A schedule cannot change its queue. A temporary copy proves the new definition, and runs if a move fails. */
-  async function store({ name, queue, data, options }: Wanted): Promise<void> {
-    const copy = `${app}.moving-${createHash("sha256").update(`${name}/${queue}`).digest("hex").slice(0, 8)}`;
+  async function store(schedule: Wanted): Promise<void> {
+    const { name, queue, data, options } = schedule;
+    const copy = copyOf(app, schedule);
     const oldCopy = stored.find((row) => row.name === copy);
     const old = stored.find((row) => row.name === name) ?? oldCopy;
     if (old && !owns(old) && old.value !== encode(data)) {
@@ -179,14 +230,13 @@ export async function reconcile(
     if (client.served.has(schedule.queue)) await store(schedule).catch(complain("declare", schedule.name));
   }
   const isDeclared = failed.length === 0;
-  for (const { name, topic } of stored.filter(
-    (row) => owns(row) && !wanted.some((schedule) => schedule.name === row.name),
-  )) {
+  for (const row of stored.filter((row) => owns(row) && !wanted.some((schedule) => schedule.name === row.name))) {
+    const { name } = row;
     if (!prunes) log(`Schedule ${name} is no longer in the code. To remove it, ${PRUNE}`);
     else if (!isDeclared) {
       log(`Schedule ${name} is kept until all others can be declared`);
     } // its task may have been renamed
-    else await client.unschedule(topic, name).then(() => log(`Removed schedule ${name}`), complain("remove", name));
+    else await remove(client, row).then(() => log(`Removed schedule ${name}`), complain("remove", name));
   }
   return failed;
 }

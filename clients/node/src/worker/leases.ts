@@ -12,7 +12,13 @@ export const CONNECTING = "Connecting to the gateway";
 const EXTEND_MS = 2000;
 
 /** Leases are not extended while the last call of `beat` is longer ago than `patience`. */
-export type KeeperOptions = { address: Address; lease: number; patience: number; confirmFrom: number };
+export type KeeperOptions = {
+  address: Address;
+  lease: number;
+  patience: number;
+  confirmFrom: number;
+  runsTasks: boolean;
+};
 export type Received = { messages: Message[]; limited?: boolean; paused?: string; warning?: string };
 export type KeeperEvent =
   { path: string; lost: string[] } | { path: string; cancelled: string[] } | { warning: string } | { outage?: string };
@@ -53,6 +59,7 @@ export class LeaseKeeper {
       "Drmq-Job-Details": "1",
       "Drmq-Reader": "worker",
       "Drmq-Confirm-From": String(this.options.confirmFrom),
+      ...(this.options.runsTasks && { "Drmq-Tasks": "1" }),
     };
     const call = {
       method: "POST",

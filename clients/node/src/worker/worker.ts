@@ -338,7 +338,8 @@ export class Worker {
     const { blocked } = this;
     const { lease, log } = this.options;
     const confirmFrom = Math.min(...this.sources.map((source) => source.taskAttempts ?? 2 ** 32 - 1));
-    const options = { address: this.address, lease, patience: blocked ?? Infinity, confirmFrom };
+    const runsTasks = this.sources.some((source) => source.taskAttempts);
+    const options = { address: this.address, lease, patience: blocked ?? Infinity, confirmFrom, runsTasks };
     const notify = (event: KeeperEvent) => {
       if ("lost" in event) this.#lose(event.path, new Set(event.lost));
       else if ("cancelled" in event) this.#cancel(event.path, new Set(event.cancelled));

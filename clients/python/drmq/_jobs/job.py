@@ -122,6 +122,10 @@ class UnknownTask(Error, LookupError):
     """This worker cannot run the job, but a newer one may."""
 
 
+class CancelledJob(UnknownTask):
+    """The worker has cancelled the job instead of running it. The text gives the reason."""
+
+
 class ChainTarget(Protocol):
     """A `Queue`, as the destination of `Job.chain`."""
 
@@ -292,6 +296,9 @@ class Job:
         return Outcome("ack", has_results=True) if self._result else ACK
 
     def _decline(self, error: UnknownTask) -> Outcome:
+        if isinstance(error, CancelledJob):
+            log.info("Job %s is cancelled, because %s", self, error)
+            return RELEASE
         delay_ms = min(1000 << min(self.delivery, 20), DECLINE_MS_MAX)
         log.warning("Job %s is left to another worker, and is due again in %g s: %s", self, delay_ms / 1000, error)
         return Outcome("nack", f',"reason":{reason_json(str(error))},"delay_ms":{delay_ms}', is_declined=True)

@@ -258,6 +258,8 @@ class LeaseHolder:
         gateway = self._source.gateway
         headers = {"Drmq-Report-Pause": "1", "Drmq-Confirm-From": str(self._source.task_attempts or 2**32 - 1)}
         headers["Drmq-Reader"] = "worker"
+        if self._source.task_attempts:
+            headers["Drmq-Tasks"] = "1"
         polls = Gateway(gateway.url, gateway.token, gateway.ca, headers | {"Drmq-Job-Details": "1"})
         self._keeper = Keeper(gateway, self._board, self._lease_ms, stall_seconds)
         self._is_receiving = True

@@ -66,7 +66,7 @@ export function SchedulesPage() {
         title="Recurring jobs"
         list={schedules}
         text={(s) => `${s.name} ${s.topic} ${s.state}`}
-        rank={(s) => (s.problem ? 2 : s.last_state === "dead" ? 1 : 0)}
+        rank={(s) => (s.problem ? 2 : ["dead", "declined"].includes(s.last_state ?? "") ? 1 : 0)}
         entry={entry}
         empty={<Empty icon="clock" title="No schedules" command="drmqctl schedules add nightly reports --cron '0 3 * * *' --value build" />}
       />

@@ -32,8 +32,8 @@ bool guess_is_awaited(const struct broker *b,
                 state_topic_partition(broker_metadata_state(b), partition_id);
         uint64_t offset;
 
-        return tp && tp->topic->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED &&
-               guess_of(tp->topic, ret) && !groups_find(&s->state->groups, partition_id, ret) &&
+        return tp && guess_of(tp->topic, ret) &&
+               !groups_find(&s->state->groups, partition_id, ret) &&
                !state_position(s->state, ret, partition_id, &offset);
 }
 
