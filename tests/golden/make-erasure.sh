@@ -14,7 +14,7 @@ drmqctl topics create hot --cleanup compact --max-compaction-lag 1s
 drmq-send jobs --id purged-id first
 drmq-send jobs --id kept-id second
 # shellcheck disable=SC2016 # for the command
-drmq-recv jobs -g workers -n 2 --backoff 1h --exec 'echo "$(cat)-error" >&2; exit 1'
+drmq-recv jobs -g workers -n 2 --backoff 1h --exec 'echo "$(cat)-error" >&2; exit 1' || [ $? = 1 ]
 seq -f %01000.0f 500 | drmq-send jobs
 drmq-send table -K : k:1
 drmqctl clean --wait

@@ -33,7 +33,7 @@ run_jobs() { # TOPIC WORD [OPTION OF drmq-send]...
         drmq-send "$1" --id "$2-id-1" -k "$2-key" "${@:3}" "$2-fails"
         drmq-send "$1" --id "$2-id-2" -k "$2-key" "${@:3}" "$2-passes"
         move_to_store
-        timeout 60 drmq-recv "$1" -g workers -n 2 --backoff 1h --exec "grep passes || { echo $2-error >&2; exit 1; }"
+        jobs_fail timeout 60 drmq-recv "$1" -g workers -n 2 --backoff 1h --exec "grep passes || { echo $2-error >&2; exit 1; }"
 }
 
 move_to_store() {
@@ -72,7 +72,7 @@ move_to_store() {
         move_to_store
 
         # The error text is in a segment that has no message of its topic.
-        timeout 60 drmq-recv jobs -g workers -n 1 --backoff 1h --exec 'echo SECRET-error >&2; exit 1'
+        jobs_fail timeout 60 drmq-recv jobs -g workers -n 1 --backoff 1h --exec 'echo SECRET-error >&2; exit 1'
         seq -f %01000.0f 500 | drmq-send stream
         drmqctl topics create table --cleanup compact
         drmq-send table -k k v

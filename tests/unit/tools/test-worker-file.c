@@ -158,7 +158,7 @@ TEST(random_text_in_single_quotes_changes_nothing) {
                 for (size_t n = random_between(&rng, 0, sizeof(text) - 1); n-- > 0;)
                         text[n] = bytes[random_between(&rng, 0, sizeof(bytes) - 2)];
                 use = argument_use_of(text);
-                ASSERT_TRUE(use.may_use || !(use.is_joined || use.is_word));
+                ASSERT_TRUE(use.may_use || !use.needs);
                 (void) snprintf(command, sizeof(command), "rm '%s'", text);
                 ASSERT_EQ(kind_of(command), 'N');
                 (void) snprintf(command, sizeof(command), "rm '%s' u/$1", text);
