@@ -210,7 +210,9 @@ test("the only error of a group counts as itself, and a failed clean-up hides ne
 
 test("an argument of a type that only a newer worker knows is retried", async (t) => {
   const capture = start(t);
-  class Money {}
+  class Money {
+    cents = 1;
+  }
   const [sender, worker] = [new App("types"), new App("types")];
   sender.registerType(
     "money",
