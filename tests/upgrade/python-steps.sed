@@ -6,3 +6,5 @@ s/@IDS@\([^)]*\bids_per_task=\)/\1/g
 /"import drmq/s/@QUEUE@/queue='tasks', /g
 s/@QUEUE@/queue="tasks", /g
 s/@IDS@/ids_per_task=False, /g
+# A task finds only its own jobs.
+s/call(tenant\.job(job\.id), "status")/call((fail if job is jobs[3] else tenant).job(job.id), "status")/

@@ -89,7 +89,7 @@ def error_of(target, method):
 
 def capture():
     def states():
-        return [call(tenant.job(job.id), "status").state for job in jobs]
+        return [call((fail if job is jobs[3] else tenant).job(job.id), "status").state for job in jobs]
 
     with Capture() as recording:
         jobs = [call(tenant.options(**one), "send") for one in ({"keep_result": "1h"}, {"delay": "1h"}, {"id": "own"})]

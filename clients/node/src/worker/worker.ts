@@ -554,7 +554,7 @@ export class Worker {
     const own = app ? `App "${app}"` : "an App without a name";
     this.options.log(
       `This worker of ${own} has received a job from a schedule of App ${encode(other.slice(0, 64))}, ` +
-        `because both use queue ${name}. Give each its own queue, with new App(QUEUE)`,
+        `because both use queue ${name}. Give each its own queue, with new App({ queue: NAME })`,
     );
   }
 
