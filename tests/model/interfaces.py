@@ -300,9 +300,12 @@ class Tools(Interface):
     ERRORS = {"is full": 507, "too large": 413, "max-message-bytes": 413, "size limit": 413,
               "has ended": 409, "no job": 404, "No job": 404}
 
+    def run_tool(self, user: str, *command: Any) -> Any:
+        """The position 0:1 may also be an id, which drmqctl would reject."""
+        return self.cluster.tool(user, *("00:1" if word == "0:1" else word for word in command))
+
     def call(self, user: str, *command: Any, statuses: tuple[int, ...] = (0,)) -> str:
-        # 0:1 may also be an id, which drmqctl would reject.
-        done = self.cluster.tool(user, *("00:1" if word == "0:1" else word for word in command))
+        done = self.run_tool(user, *command)
         self.warning, self.status = done.stderr, done.returncode
         if done.returncode and not (done.returncode in statuses and done.stdout):
             known = (status for text, status in self.ERRORS.items() if text in done.stderr)
@@ -389,7 +392,7 @@ class Tools(Interface):
         """A short time limit also cuts off requests on a busy machine. The command then prints nothing."""
         command = "drmqctl", "--json", "jobs", "wait", queue, *arguments, f"--timeout={'40s' if ends else '30ms'}"
         for _ in range(LIMIT):
-            done = self.cluster.tool(user, *command)
+            done = self.run_tool(user, *command)
             if done.stdout or ends or done.returncode not in (4, 5):
                 break
         require(done.stdout, f"{command} has exited with {done.returncode}: {done.stderr}")

@@ -193,7 +193,7 @@ class Machine(RuleBasedStateMachine):
             if row := listed.get(job.name):
                 queue.place(job, position_of(row["job"]))
                 same(f"The key and priority of {job}", (row["key"], row["priority"]), (job.key, job.priority))
-                same(f"The id and task of {job}", (row["id"], row["task"]), (job.id, "job"))
+                same(f"The id and task of {job}", (row["id"], row["task"]), (job.shown_id, "job"))
                 if job.state in UNFINISHED:
                     same(f"The snoozes of {job}", row["snoozes"], job.snoozes)
                 if job.error and job.state in ("retrying", "dead"):

@@ -70,6 +70,7 @@ class Job:
     is_cancelled: bool = False  # a running job continues, but is not retried
     is_overdue: bool = False  # likewise, after its expiry
     has_letter: bool = False
+    shows_id: bool = True  # until a purge
     is_recorded: bool = True  # its lease is that of a worker, not that of a plain drmq-recv
     task: str | None = None  # as its worker reports it
     batch: "Batch | None" = None
@@ -92,6 +93,10 @@ class Job:
     @property
     def attempts(self) -> int:
         return self.failures + (self.state in ("running", "done"))
+
+    @property
+    def shown_id(self) -> str | None:
+        return self.id if self.shows_id else None
 
     def is_abandoned(self) -> bool:
         """It was cancelled or has expired before its first attempt. A release or a snooze uses no attempt."""
@@ -340,7 +345,7 @@ class Queue:
     def record(self, job: Job, outcome: str) -> None:
         """Each run leaves one record, which outlasts its job, a purge, restarts and splits. A release leaves none."""
         if job.is_recorded:
-            self.runs.append(Run(job.address, job.id, job.failures + 1, outcome, job.task))
+            self.runs.append(Run(job.address, job.shown_id, job.failures + 1, outcome, job.task))
 
     def gives_way(self, next_run: Job, job: Job) -> bool:
         """A job's own next run gives way to one that was sent during this run, if it could replace that one."""
@@ -444,11 +449,12 @@ class Queue:
         return "deleted" if had_letter else "not-dead"
 
     def purge(self) -> None:
-        """The queue keeps its ids, results and dead letters."""
+        """The queue keeps its ids, results and dead letters, but no longer shows the text of an id."""
+        self.runs = [run._replace(id=None) for run in self.runs]
         for job in self.having(*UNFINISHED):
             job.state = "replaced" if job.successor and not job.is_cancelled else "purged"  # a purge ends its run
         for job in self.jobs:
-            job.copies = range(1)
+            job.copies, job.shows_id = range(1), False
 
     def add_partition(self) -> None:
         """Keys move once their sender has noticed. A pause holds for the new partition too."""

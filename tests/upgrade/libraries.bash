@@ -30,6 +30,8 @@ make_exceptions() {
 
         upgrade_python_programs
         upgrade_node_programs
+        except '*' tests/clients/outbox/test_outbox.py 's/\(topics create q .*--cleanup acked\)"/\1 --dedup-scope user"/' \
+                'A new queue shares its ids.'
 
         # These cases imitate a program older than the release, which need not work.
         leave_out '*' tests/clients/outbox/test_outbox.py a_replacing_row_is_recognized_before_the_feature_level_rises
@@ -61,6 +63,8 @@ upgrade_python_programs() {
         except current "$tests/test_tasks.py" '/^def test_the_limit_of_a_result/,/^$/s/JobFailed/NoResult/' 'A large result is no failure.'
         outdated "$tests/test_gather.py" the_rest_is_cancelled_before_a_retry_where_version_0_8_did_that
         outdated "$tests/test_handlers.py" a_returned_generator_gets_one_warning a_factory_may_run_again_with_new_objects
+        outdated tests/clients/outbox/test_django.py without_the_value_all_a_direct_send_in_a_transaction_warns_once \
+                the_checks_warn_of_tasks_that_can_be_lost_or_outlive_a_rollback
         outdated "$tests/test_jobs.py" failures a_slow_job_keeps_its_lease_and_holds_back_no_others
         outdated "$tests/test_signatures.py" an_enum_that_arrives_as_a_plain_value_gets_one_warning
         outdated "$tests/test_tasks.py" a_scheduled_run_succeeds_although_its_result_is_not_json \

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # A job keeps its id: drmqctl jobs show, ids in the other verbs, retries, and drmq-send --until-finished.
-# shellcheck disable=SC2016 # the commands of --exec expand their own variables
+# shellcheck disable=SC2016,SC2154 # the commands of --exec expand their own variables, and run sets $stderr
 
 load ../../lib/drmq
 load ../../lib/access
