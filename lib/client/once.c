@@ -421,7 +421,7 @@ static void once_list_ids(struct once *o, struct byte_writer *w) {
 static void once_send(struct once *o, uint64_t shard) {
         _cleanup_(byte_writer_done) struct byte_writer ids = {};
         _cleanup_(mem_freep) uint64_t *tokens =
-                o->has_tokens ? new (uint64_t, 2 * o->n_sorted) : NULL;
+                o->has_tokens ? new(uint64_t, 2 * o->n_sorted) : NULL;
         Drmq__Proto__ProduceRequest m = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
         Drmq__Proto__ProduceKey key = DRMQ__PROTO__PRODUCE_KEY__INIT;
         int r;

@@ -98,7 +98,7 @@ static void answer_with_key(struct request *r,
 static void answer_list(const struct key_wait *w) {
         Drmq__Proto__ProduceOnceResponse answer = DRMQ__PROTO__PRODUCE_ONCE_RESPONSE__INIT;
         _cleanup_(mem_freep) struct known_id *rows = new (struct known_id, w->keys->n);
-        _cleanup_(mem_freep) uint32_t *free_ids = new (uint32_t, w->keys->n);
+        _cleanup_(mem_freep) uint32_t *free_ids = new(uint32_t, w->keys->n);
         const int64_t now_ms = shard_append_time_ms(w->shard);
         uint64_t offset;
         size_t n = 0;
