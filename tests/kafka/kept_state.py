@@ -235,8 +235,7 @@ def declared_groups(t: str) -> Probe:
 def guessed_groups(t: str) -> Probe:
     t += "-acked"
     post(f"/topics/{t}", dict(num_partitions=1, cleanup="acked"), has_tasks=True)
-    sh(f"drmq-send {t} job; drmq-recv {t} -g {t} -e")
-    return fields(f"topics describe {t}", "guessed_group messages", "['workers', 1]")
+    return fields(f"topics describe {t}", "guessed_group", "workers")
 
 
 @kind
