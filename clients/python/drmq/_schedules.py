@@ -107,7 +107,7 @@ class Schedules:
                 known.add(owner[:64])
                 log.warning(
                     "Job %s is from a schedule of app %r, but this worker runs %s. Give each app its own queue with "
-                    "App(QUEUE)",
+                    "App(queue=NAME)",
                     job,
                     owner[:64],
                     f"app {self.app!r}" if self.app else "an app without a name",
