@@ -173,7 +173,9 @@ def test_failed_results_have_times_and_a_finished_task_is_not_repeated(site, wor
     failed, unstorable = finished(site.fail.enqueue()), finished(site.unstorable.enqueue())
     assert (failed.status, failed.attempts, failed.errors[0].exception_class) == ("FAILED", 2, KeyError)
     assert failed.enqueued_at - timedelta(seconds=1) <= failed.started_at <= failed.finished_at
-    assert unstorable.status == "FAILED" and "has finished, but its result" in unstorable.errors[0].traceback
+    assert unstorable.status == "SUCCESSFUL"
+    with pytest.raises(drmq.NoResult, match="not JSON"):
+        unstorable.return_value
     assert Path("runs").read_text() == "unstorable\n"
 
 
