@@ -3,7 +3,6 @@
 
 import asyncio
 import contextlib
-import dataclasses
 import functools
 import hashlib
 import importlib
@@ -131,14 +130,18 @@ def no_row() -> bool:
     return False
 
 
-class ResultWithoutValue(base.TaskResult):  # type: ignore[misc, name-defined]
-    """The task has succeeded, but its value could not be stored. `_return_value` has the reason."""
+class Unstored(str):
+    """Why a task that has succeeded has no result. It takes the value's place, which `refresh` copies."""
 
+
+class TaskResult(base.TaskResult):  # type: ignore[misc, name-defined]
     __slots__ = ()
 
     @property
     def return_value(self) -> Any:
-        raise NoResult(f"Task {self.id} has succeeded, but has no result: {self._return_value}")
+        if isinstance(value := super().return_value, Unstored):
+            raise NoResult(f"Task {self.id} has succeeded, but has no result: {value}")
+        return value
 
 
 class TransactionalQueue(Queue):
@@ -356,7 +359,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     def _result(self, task: Any, id: str, args: Any, kwargs: Any, **fields: Any) -> Any:
         unset: dict[str, Any] = dict.fromkeys(("enqueued_at", "started_at", "last_attempted_at", "finished_at"))
         unset |= {"status": Status.READY, "errors": [], "worker_ids": []}
-        return base.TaskResult(task=task, id=id, args=args, kwargs=kwargs, backend=self.alias, **unset | fields)
+        return TaskResult(task=task, id=id, args=args, kwargs=kwargs, backend=self.alias, **unset | fields)
 
     def _sender(self, task: Any, id: str, now: datetime) -> Any:
         options = {
@@ -505,8 +508,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         result = self._result(task, id, record.pop("args", []), record.pop("kwargs", {}))
         assign(result, **{name: value for name, value in record.items() if hasattr(result, name)})
         if "unstored" in record:
-            fields = {field.name: getattr(result, field.name) for field in dataclasses.fields(result) if field.init}
-            assign(result := ResultWithoutValue(**fields), _return_value=record["unstored"])
+            assign(result, _return_value=Unstored(record["unstored"]))
         return result
 
     def _in_outbox(self, id: str) -> Any:
