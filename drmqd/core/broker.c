@@ -546,6 +546,13 @@ static void on_shard_changed(void *userdata, struct shard *s, unsigned changes) 
         ship_drive(b->ships, s);
 }
 
+static void on_shard_stalled(void *userdata, struct shard *s) {
+        const struct broker *b = userdata;
+
+        if (b->ships)
+                ship_on_stalled(b->ships, s);
+}
+
 static bool on_shard_wants_files(void *userdata, struct shard *s, uint64_t prev_index) {
         (void) userdata;
         return ship_is_due(s, prev_index);
@@ -592,6 +599,7 @@ static const struct shard_events shard_events = {
         .on_changed = on_shard_changed,
         .wants_entry = on_shard_wants_entry,
         .on_suspect = on_shard_suspect,
+        .on_stalled = on_shard_stalled,
         .wants_files = on_shard_wants_files,
         .may_copy = on_shard_may_copy,
         .on_copied = on_shard_copied,

@@ -116,6 +116,7 @@
         X(CANCEL_SKIPS_WAITING, "cancel-skips-waiting") /* a job in back-off stays queued */       \
         X(RETRY_RIVALS, "retry-rivals")     /* two retries of a letter are in flight */            \
         X(BACKUP_NO_HOLD, "backup-no-hold") /* leaders append during a backup's hold */            \
+        X(KEEP_DELETED, "keep-deleted")     /* a replica that is behind frees nothing */           \
         X(KEEP_CHRONICLE, "keep-chronicle") /* what a node remembers is not freed */
 
 enum bug {

@@ -1346,7 +1346,8 @@ static int verify_segments(struct shard_verify *s, const struct store *store) {
                 if (r < 0)
                         return r;
         }
-        report_gaps(s);
+        if (store->pruned_index == 0) /* or only a later entry shows which partitions exist */
+                report_gaps(s);
         /* Checkpoints are of what is synced: a start refuses such a log. */
         if (s->next_index <= s->checkpoint_index)
                 tell_entries(

@@ -375,7 +375,7 @@ overwrite() {
         LD_PRELOAD=$(preload bad-disk) restart 3
         cluster_until 20 is_ready 3
         seq -f '%01000g' 3000 | drmq-send orders # a node notices when its log has to grow
-        everywhere disk-full 'shard 1 rejects writes' 3
+        everywhere disk-full 'shard 1 has no room for new messages' 3
         jq -e '.problems[0] | .node == 3 and (.text | startswith("node 3 reports that "))' status.json
         page_has 3 /health ' 503$'
         is_ready 3

@@ -338,6 +338,16 @@ static const struct sim_focus focuses[] = {
                 .value_bytes_max = 500,
         },
         {
+                .name = "small-disks",
+                .fault_usec = 20 * USEC_PER_SEC,
+                .n_servers = 3,
+                .parts = SIM_PART_ABSENTEE | SIM_PART_CLEANER,
+                .acts = ACT(BREAK),
+                .pause_max_usec = 4 * USEC_PER_SEC,
+                .log_max_bytes = 8U << 20U,
+                .value_bytes_max = 20000,
+        },
+        {
                 .name = "slow-node",
                 .fault_usec = 25 * USEC_PER_SEC,
                 .n_servers = 3,

@@ -34,6 +34,7 @@ enum sim_part {
         SIM_PART_FLOWS = 1U << 19U,     /* only in a focus */
         SIM_PART_ARCHIVIST = 1U << 20U, /* only in a focus, or with --cold */
         SIM_PART_LIMITER = 1U << 21U,   /* only in a focus */
+        SIM_PART_ABSENTEE = 1U << 22U,  /* only in a focus */
 };
 
 struct sim_focus {

@@ -16,6 +16,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/repair/scrub.h"
 #include "offline/verify.h"
+#include "tests/sim/actors/absentee.h"
 #include "tests/sim/actors/admin.h"
 #include "tests/sim/actors/archivist.h"
 #include "tests/sim/actors/auditor.h"
@@ -108,6 +109,8 @@ struct run {
         usec_t balanced_usec;    /* the cluster must be balanced by then */
         usec_t clock_usec;       /* up to when latest_append_ms goes on */
         uint64_t n_requests_least;
+        uint64_t n_requests_next; /* has_progressed() */
+        struct sim_absentee absentee;
 };
 
 static uint64_t pick(struct random *r, const uint64_t *values, size_t n) {
@@ -405,6 +408,10 @@ static void set_up_operator(struct run *run) {
 static bool has_done_enough(struct run *run) {
         return run->clients.n_requests >= run->n_requests_least &&
                sim_world_now(run->world) >= run->least_usec;
+}
+
+static bool has_progressed(struct run *run) {
+        return has_done_enough(run) || run->clients.n_requests >= run->n_requests_next;
 }
 
 /* Where all is on all, a replica counts again whose bad bits are gone. */
@@ -723,6 +730,7 @@ static bool step(struct run *run, usec_t until) {
         look_at_loss(run);
         look_at_workers(run);
         sim_keyed_look(&run->keyed);
+        sim_absentee_look(&run->absentee);
         if (run->dispatcher)
                 sim_dispatcher_look(run->dispatcher);
         if (run->limiter)
@@ -805,6 +813,10 @@ static bool has_suffered_enough(const struct run *run, const struct sim_run_opti
                 return false;
         return now >= o->fault_usec && run->clients.n_requests >= o->n_requests / 4 * 3 &&
                2 * run->nemesis.faulty_usec >= MAX(now + CALM_USEC, o->least_usec);
+}
+
+static bool absentee_is_done(struct run *run) {
+        return !run->absentee.small;
 }
 
 static bool senders_are_done(struct run *run) {
@@ -1233,6 +1245,9 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
         if (run->archivist)
                 sim_archivist_begin(run->archivist);
 
+        if (run->check && has(run, SIM_PART_ABSENTEE))
+                sim_absentee_start(&run->absentee, run->servers, run->n_servers, o->seed);
+
         run->has_nemesis = true;
         while (!has_suffered_enough(run, o) && !run->servers[0].is_wrecked &&
                step(run, FAULT_USEC_MAX))
@@ -1265,6 +1280,15 @@ static void run_all(struct run *run, const struct sim_run_options *o) {
                 if (!run_until(run, owners_hold_all, "the ordered group shares its partitions"))
                         return;
                 sim_owners_kill(&run->owners);
+        }
+        if (!run_until(run, absentee_is_done, "the node with the small disk has caught up"))
+                return;
+        /* A tiered shard at log.max_bytes accepts messages only as fast as it uploads and evicts them. */
+        while (run->archivist && run->servers[0].config.log_max_bytes > 0 &&
+               !has_done_enough(run)) {
+                run->n_requests_next = run->clients.n_requests + run->n_requests_least / 16 + 1;
+                if (!run_until(run, has_progressed, "more requests are answered"))
+                        return;
         }
         if (!run_until(run, has_done_enough, "requests are answered"))
                 return;

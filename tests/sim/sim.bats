@@ -365,6 +365,10 @@ exercised() {
         found forget-producers restarts twice agree kafka
 }
 
+@test "planted: a replica that is behind keeps what the leader has deleted" {
+        found keep-deleted small-disks fits
+}
+
 @test "planted: segments go before a checkpoint has all that they mean" {
         found drop-early size-limit damage
 }

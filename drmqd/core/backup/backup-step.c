@@ -111,7 +111,8 @@ static void report(struct request *r, struct pause *p) {
         for (size_t i = 0; i < b->n_shards; i++) {
                 const struct shard *s = b->shards[i];
 
-                if (s->raft && raft_is_voter(s->raft) && !s->has_failed && !shard_is_damaged(s))
+                if (s->raft && raft_is_voter(s->raft) && !s->has_failed && !shard_is_damaged(s) &&
+                    !shard_is_pruned(s))
                         intact[m.n_intact_shard++] = s->number;
                 if (!shard_is_leader(s) || !shard_is_writable(s))
                         continue;

@@ -707,6 +707,8 @@ static int making_take_segments(struct snapshot_making *m, const struct shard *s
 
         assert(s->number == shard->number);
 
+        if (shard_is_pruned(shard))
+                return -ESTALE;
         s->term = MAX(shard_log_term(shard->log), shard_log_last_term(shard->log));
         s->dir = mem_strdup(shard->dir);
         s->segments = new0(struct linked_segment, n + 1);

@@ -87,7 +87,7 @@ enum drmq_error broker_route(const struct broker *b, uint64_t partition_id, stru
         if (!tp)
                 return DRMQ_ERROR_UNKNOWN_PARTITION;
         s = broker_find_shard(b, broker_shard_of(b, tp));
-        if (!s || (s->fenced && shard_lacks(s, partition_id)))
+        if (!s || shard_is_pruned(s) || (s->fenced && shard_lacks(s, partition_id)))
                 return DRMQ_ERROR_NOT_LEADER;
 
         *ret = s;

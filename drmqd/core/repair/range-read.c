@@ -132,7 +132,8 @@ static void read_finish(struct io_job *job, int r) {
 static const char *obstacle(const struct shard *s, const Drmq__Proto__RangeReadRequest *q) {
         const struct partition *p = s ? state_partition(s->state, q->partition_id) : NULL;
 
-        if (!p || p->next_offset < q->end_offset || s->install || shard_log_store(s->log)->is_lost)
+        if (!p || p->next_offset < q->end_offset || s->install || shard_is_pruned(s) ||
+            shard_log_store(s->log)->is_lost)
                 return "This node does not have the range";
 
         /* Compaction may have removed a value whose successor the other replica lacks. */

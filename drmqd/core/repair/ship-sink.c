@@ -87,6 +87,7 @@ struct ship_sink {
         uint64_t keep_index; /* our own store stays up to here */
         uint64_t manifest_bytes, n_corrupt;
         uint64_t n_bytes, done_bytes;
+        uint64_t here_bytes; /* of those, what an earlier sink has left */
 
         struct row *rows; /* of a sink before this one: those that may still count */
         size_t n_rows, n_rows_allocated, row_i;
@@ -194,7 +195,6 @@ static bool has_room(const struct ship_sink *s, uint64_t n_bytes) {
 /* Makes incoming/, removes what does not belong to what is held, opens "received". */
 static int run_prepare(struct io_job *job) {
         struct ship_sink *s = CONTAINER_OF(job, struct ship_sink, job);
-        uint64_t here_bytes = 0;
         bool has_unlinked = false;
         char **names;
         size_t n;
@@ -216,7 +216,7 @@ static int run_prepare(struct io_job *job) {
 
                         r = io_stat(s->io, path, &st);
                         if (r >= 0)
-                                here_bytes += st.size_bytes;
+                                s->here_bytes += st.size_bytes;
                 } else {
                         r = io_unlink(s->io, path);
                         has_unlinked = true;
@@ -229,7 +229,7 @@ static int run_prepare(struct io_job *job) {
         if (r < 0)
                 return r;
 
-        if (!has_room(s, s->n_bytes - MIN(here_bytes, s->n_bytes)))
+        if (!has_room(s, s->n_bytes - MIN(s->here_bytes, s->n_bytes)))
                 return -ENOSPC;
 
         r = io_open(s->io, s->received_path, IO_OPEN_READ | IO_OPEN_WRITE, &s->received);
@@ -938,6 +938,10 @@ bool ship_sink_stop(struct ship_sink *s) {
                 s->wire_what = "the leader changed";
         }
         return false;
+}
+
+uint64_t ship_sink_left_bytes(const struct ship_sink *s) {
+        return s->n_bytes - MIN(MAX(s->here_bytes, s->done_bytes), s->n_bytes);
 }
 
 void ship_sink_progress(const struct ship_sink *s,

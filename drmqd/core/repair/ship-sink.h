@@ -103,5 +103,7 @@ DEFINE_CLEANUP(struct ship_sink *, ship_sink_free)
  * that is done, with on_failed() (-ECANCELED), or on_received() where it was the last thing to do.
  */
 bool ship_sink_stop(struct ship_sink *s);
+/* After -ENOSPC: the size of what has yet to be received; 0: not known. */
+uint64_t ship_sink_left_bytes(const struct ship_sink *s);
 /* @ret_n_bytes: 0: not known yet. */
 void ship_sink_progress(const struct ship_sink *s, uint64_t *ret_done_bytes, uint64_t *ret_n_bytes);

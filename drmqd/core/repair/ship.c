@@ -12,6 +12,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/peer/peer.h"
 #include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/repair/ship-room.h"
 #include "drmqd/core/repair/ship-sink.h"
 #include "drmqd/core/repair/ship-source.h"
 #include "log/install.h"
@@ -63,11 +64,13 @@ struct receipt {
         bool is_done;
         bool replaces_store; /* its packs may not be mixed with those of the sender */
         struct shard_snapshot snapshot;
+        struct ship_room *room;
         struct io_timer timer;
         usec_t begun_usec;
         uint64_t n_bytes;
         int failure;       /* the last one that was told: a row of the same is told once */
         usec_t retry_usec; /* there was no room: until then nothing is begun from the same leader */
+        bool awaits_room;  /* that wait ends when the free space is enough */
         usec_t pause_usec; /* so long was waited before; 0: there was room */
         uint64_t damaged[RAFT_MEMBERS_MAX]; /* who has sent damaged files, since all was well */
         unsigned n_damaged;
@@ -289,6 +292,7 @@ static struct receipt *receipt_free(struct receipt *c) {
                 return NULL;
 
         receipt_end_sink(c);
+        ship_room_free(c->room);
         io_timer_cancel(c->ships->broker->io, &c->unwanted);
         io_cancel(c->ships->broker->io, &c->removal);
         list_remove(&c->link);
@@ -299,6 +303,7 @@ static void receipt_done(struct receipt *c, const char *how) {
         struct broker *b = c->ships->broker;
         const struct shard *s = broker_find_shard(b, c->number);
 
+        ship_room_on_files(c->room, 0);
         c->is_done = true;
         c->is_installing = c->replaces_store = false;
         c->failure = 0;
@@ -355,27 +360,19 @@ static void receipt_note_damage(struct receipt *c) {
  * installation. Moving the log to the store therefore makes the next attempt smaller by as much. */
 static void receipt_make_room(const struct receipt *c) {
         const struct shard *s = broker_find_shard(c->ships->broker, c->number);
-        uint64_t index = 0;
 
-        if (!s || !s->raft || shard_is_damaged(s))
-                return;
-        /* A segment with entries that are not applied cannot be adopted. */
-        for (size_t i = 0; i < shard_log_n_segments(s->log); i++) {
-                struct shard_log_segment g;
-
-                shard_log_segment(s->log, i, &g);
-                if (g.last_index <= s->state->index)
-                        index = g.last_index;
-        }
-        if (index > shard_log_store(s->log)->last_index)
-                cleaner_flush_to(s->cleaner, index, /* is_urgent= */ false);
+        if (s && s->raft && !shard_is_damaged(s))
+                cleaner_flush_applied(s->cleaner);
 }
 
 /* The next offer begins again. */
 static void receipt_failed(struct receipt *c, int error, const char *what) {
         struct broker *b = c->ships->broker;
         const bool is_news = error != c->failure;
+        const bool lacks_room = error == -ENOSPC || error == -EDQUOT;
 
+        if (lacks_room)
+                ship_room_on_files(c->room, (c->sink ? ship_sink_left_bytes(c->sink) : 0) ?: 1);
         receipt_end_sink(c);
         c->is_installing = false;
         c->replaces_store |= error == -EXDEV;
@@ -397,7 +394,8 @@ static void receipt_failed(struct receipt *c, int error, const char *what) {
                       strerrordesc_np(-error));
         if (error == -EBADMSG)
                 receipt_note_damage(c);
-        if (error == -ENOSPC || error == -EDQUOT) {
+        if (lacks_room) {
+                c->awaits_room = !ship_room_has_come(c->room);
                 c->pause_usec = MIN(MAX(2 * c->pause_usec, ROOM_USEC), ROOM_USEC_MAX);
                 c->retry_usec = usec_add(io_now(b->io), c->pause_usec);
                 receipt_make_room(c);
@@ -501,11 +499,14 @@ static const struct ship_sink_events sink_events = {
 /* Corruption in the log says nothing against the store. But if the log was not always synced, the others may
  * have lost entries that it holds, and a corrupt log cannot show that. */
 static bool keeps_store(const struct shard *s) {
-        struct shard_log_stats stats;
+        const struct store *store = shard_log_store(s->log);
 
-        shard_log_stats(s->log, &stats);
-        return !s->is_overruled && (shard_sound_index(s) >= shard_log_store(s->log)->last_index ||
-                                    (stats.weak_index == 0 && stats.sync_interval_usec == 0));
+        if (s->is_overruled)
+                return false;
+        return !shard_may_lose_entries(s) ||
+               (shard_sound_index(s) >= store->last_index &&
+                (!shard_is_pruned(s) ||
+                 store->pruned_term == raft_term(s->raft))); /* R5 of ship-room.h */
 }
 
 /* Begins, where nothing is under way. Return: 0; negative errno. */
@@ -516,7 +517,9 @@ static int receipt_begin(struct receipt *c, struct shard *s) {
 
         if (raft_term_of(s->raft, commit_index, &commit_term) < 0)
                 commit_term = 0;
-        c->is_done = false;
+        if (c->awaits_room && ship_room_has_come(c->room))
+                c->pause_usec = 0;
+        c->is_done = c->awaits_room = false;
         c->n_bytes = 0;
         c->begun_usec = io_now(b->io);
         return ship_sink_new(
@@ -525,7 +528,8 @@ static int receipt_begin(struct receipt *c, struct shard *s) {
                         .dir = s->dir,
                         .shard = s->number,
                         .term = c->term,
-                        .has_index = shard_sound_index(s),
+                        .has_index =
+                                shard_is_pruned(s) && !keeps_store(s) ? 0 : shard_sound_index(s),
                         .commit_index = commit_index,
                         .commit_term = commit_term,
                         .reserve_bytes = b->shard_config.reserve_bytes,
@@ -556,7 +560,9 @@ static bool receipt_may_begin(const struct receipt *c, uint64_t from, uint64_t t
                 return false;
 
         /* Of another one it may be less. */
-        return c->from != from || c->term != term || io_now(c->ships->broker->io) >= c->retry_usec;
+        return c->from != from || c->term != term ||
+               io_now(c->ships->broker->io) >= c->retry_usec ||
+               (c->awaits_room && ship_room_has_come(c->room));
 }
 
 /* What fails is left for the next start. */
@@ -585,6 +591,7 @@ static void receipt_on_unwanted(struct io_timer *t, void *userdata) {
         if (c->ships->is_stopping || !s)
                 return;
         if (s->raft && raft_leader(s->raft) != 0 && !c->is_installing) {
+                ship_room_on_files(c->room, 0);
                 if (!receipt_is_under_way(c)) {
                         io_submit(c->ships->broker->io, IO_LANE_BACKGROUND, &c->removal);
                         return;
@@ -599,8 +606,10 @@ static struct receipt *receipt_new(struct ships *ships, const struct shard *s) {
         struct receipt *c;
 
         c = new0(struct receipt, 1);
-        if (!c)
-                return NULL;
+        if (c)
+                c->room = ship_room_new(ships->broker, s->number);
+        if (!c || !c->room)
+                return mem_free(c);
 
         c->ships = ships;
         c->number = s->number;
@@ -611,6 +620,24 @@ static struct receipt *receipt_new(struct ships *ships, const struct shard *s) {
         list_append(&ships->receipts, &c->link);
         receipt_watch(c);
         return c;
+}
+
+void ship_on_stalled(struct ships *ships, const struct shard *s) {
+        const struct receipt *c = receipt_find(ships, s->number);
+
+        if (c)
+                ship_room_on_stalled(c->room);
+}
+
+uint64_t ships_missing_bytes(const struct ships *ships) {
+        uint64_t n_bytes = 0;
+
+        LIST_FOREACH(&ships->receipts, c, struct receipt, link)
+                if (!receipt_is_under_way(c))
+                        n_bytes += ship_room_needed_bytes(c->room);
+        return n_bytes > 0 ? ship_room_missing_bytes(
+                                     ships->broker, broker_metadata(ships->broker), n_bytes)
+                           : 0;
 }
 
 void ship_on_installed(struct ships *ships, struct shard *s) {
@@ -719,6 +746,10 @@ void handle_catch_up_open(struct request *r) {
 
         if (!request_unpack(r, &drmq__proto__catch_up_open_request__descriptor, (void **) &q))
                 return;
+        if (q->wants_deletions) {
+                ship_room_answer(r, q);
+                return;
+        }
         ship_source_open(r->broker->ships->source,
                          broker_find_shard(r->broker, q->shard),
                          r->peer_node_id,

@@ -28,7 +28,8 @@
  *  S1  Only the leader of the receiver's own term is asked. What is installed was committed when it was
  *      asked for; what the last segment has behind that is cut. So also a leader that cannot commit
  *      anything without this replica helps it, and where the replica knows of more that is committed.
- *  S2  Nothing of the old files is touched before all of the new ones is verified and synced.
+ *  S2  No live message of the old files is touched before all of the new ones is verified and synced. If they do
+ *      not fit, the deleted ones go first (core/repair/ship-room.h).
  *  S3  What arrives is checked before it is written: length, place and checksum of a chunk; and before
  *      it is installed: every header, entry and batch, and that all of it is dense.
  *  S4  A held file is let go SHIP_HOLD_USEC after the last read, and where it is read too slowly.
@@ -78,6 +79,10 @@ bool ship_is_due(const struct shard *s, uint64_t prev_index);
 void ship_drive(struct ships *ships, struct shard *s);
 /* shard_install() has ended: SHARD_INSTALLED. */
 void ship_on_installed(struct ships *ships, struct shard *s);
+/* For shard_events.on_stalled. */
+void ship_on_stalled(struct ships *ships, const struct shard *s);
+/* How much space the disk lacks for the replicas that cannot catch up; 0 if there are none. */
+uint64_t ships_missing_bytes(const struct ships *ships);
 /* A shard is not here any more. */
 void ship_forget(struct ships *ships, const struct shard *s);
 /* How far a member is: for status. Return: whether it is being sent files. */

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
+#include "base/text/format.h"
 #include "base/text/job-decline.h"
 #include "base/text/job-result.h"
 #include "base/text/job-step.h"
@@ -22,6 +23,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/node/slowness.h"
 #include "drmqd/core/repair/scrub.h"
+#include "drmqd/core/repair/ship.h"
 #include "drmqd/core/report/activities.h"
 #include "drmqd/core/report/failover.h"
 #include "drmqd/core/report/limits.h"
@@ -123,7 +125,10 @@ static void check_storage(const struct broker *b, const struct shard *s, struct 
                 return;
         }
         shard_log_stats(s->log, &stats);
-        if (stats.is_short_of_space)
+        /* A follower's disk rejects no write: the leader reports it if too few have room. */
+        if (stats.is_below_reserve && !shard_is_leader(s) && shard_has_others(s))
+                add_own(l, PROBLEM_DISK_FULL, s, "has no room for new messages on this node");
+        else if (stats.is_short_of_space)
                 add_own(l, PROBLEM_DISK_FULL, s, "rejects writes: the disk is full");
         else if (stats.is_below_reserve)
                 add_own(l,
@@ -148,6 +153,19 @@ static void check_storage(const struct broker *b, const struct shard *s, struct 
                         PROBLEM_PURGE_OVERDUE,
                         s,
                         "has kept purged messages for longer than log.clean_within");
+}
+
+static void check_catch_up(const struct broker *b, struct problem_list *l) {
+        const uint64_t n_bytes = b->ships ? ships_missing_bytes(b->ships) : 0;
+        char size[FORMAT_MAX];
+
+        if (n_bytes > 0)
+                problem_add(l,
+                            PROBLEM_DISK_FULL,
+                            b->shard_config.node_id,
+                            PROBLEM_NO_SHARD,
+                            "the disk lacks %s for its replicas to catch up",
+                            format_bytes(size, n_bytes));
 }
 
 static void check_own_replica(const struct broker *b, uint64_t shard, struct problem_list *l) {
@@ -550,6 +568,7 @@ static void check_process(const struct broker *b, struct problem_list *l) {
 /* clang-format off */
 static void (*const checks[])(const struct broker *b, struct problem_list *l) = {
         check_floor,
+        check_catch_up,
         check_placement,
         check_schedules,
         check_splits,

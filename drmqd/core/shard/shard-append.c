@@ -283,6 +283,8 @@ static bool shard_append_arrived(struct shard *s) {
                 r = shard_append(s, p, /* is_ours= */ false);
                 if (r == -ENOSPC)
                         shard_yield(s);
+                if (r == -ENOSPC && s->events->on_stalled)
+                        s->events->on_stalled(s->userdata, s);
                 if (r == -EAGAIN || r == -ENOSPC)
                         return false; /* I6: on_log_drained(), or on_log_truncated() */
                 if (r < 0) {

@@ -310,7 +310,8 @@ static int shard_replay_one(void *userdata, const struct entry *e) {
         if (replay->late_index > 0)
                 return shard_replay_late(replay, e);
         is_good = batches_are_good(e);
-        if (!replay->is_alone && !s->has_gap && (e->index != s->state->index + 1 || !is_good) &&
+        if (!replay->is_alone && !s->has_gap &&
+            (e->index != s->state->index + 1 || !is_good || shard_pruned_in_vain(s, e)) &&
             state_has_others(s)) {
                 replay->late_index = s->state->index;
                 return shard_replay_late(replay, e);
@@ -377,6 +378,10 @@ static void shard_apply_one(struct shard *s, const struct entry *e, uint64_t tic
         const struct moved moved = s->state->moved;
         int r;
 
+        if (shard_pruned_in_vain(s, e) && shard_has_others(s)) {
+                shard_revoke_pruning(s);
+                return;
+        }
         r = state_apply(s->state, e); /* I1: asserted there */
         if (r == -EBADMSG && s->has_gap) {
                 s->cannot_apply = true; /* until the log is repaired: it rests on what is missing */

@@ -20,7 +20,7 @@ bool shard_may_create_child(const struct shard *parent) {
         const struct state *s = parent->state;
         struct raft_membership m;
 
-        if (!s->moved.seed || parent->has_failed || parent->install)
+        if (!s->moved.seed || parent->has_failed || parent->install || shard_is_pruned(parent))
                 return false;
         /* The previous process may have applied the release, and erased the child's messages. */
         if (s->index < MIN(parent->report.last_index, shard_log_last_index(parent->log)))

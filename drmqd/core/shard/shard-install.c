@@ -35,6 +35,13 @@ bool shard_is_damaged(const struct shard *s) {
         return s->has_gap || s->report.n_damaged_regions > 0 || s->report.tail_is_damaged;
 }
 
+bool shard_may_lose_entries(const struct shard *s) {
+        struct shard_log_stats stats;
+
+        shard_log_stats(s->log, &stats);
+        return stats.weak_index > 0 || stats.sync_interval_usec > 0;
+}
+
 uint64_t shard_sound_index(const struct shard *s) {
         assert(s);
         if (shard_is_damaged(s) || !s->raft)

@@ -34,6 +34,7 @@
 #include "base/trace.h"
 #include "drmqd/core/shard/checkpointer.h"
 #include "drmqd/core/shard/cleaner/cleaner.h"
+#include "drmqd/core/shard/cleaner/deletions.h"
 #include "drmqd/core/shard/clock.h"
 #include "drmqd/core/shard/head.h"
 #include "drmqd/core/shard/load.h"
@@ -116,6 +117,8 @@ struct shard_events {
         /* We lead, and the log's limits are about to delete messages. Returns true if they must wait until
          * the topic settings in this log are current; retention_check() follows. May be NULL. */
         bool (*awaits_policies)(void *userdata, struct shard *s);
+        /* The log has no room for an entry of the leader. May be NULL. */
+        void (*on_stalled)(void *userdata, struct shard *s);
         /* Returns this node's state of shard 0. May be NULL. */
         const struct state *(*metadata)(void *userdata);
         /* Raft's timer of this shard has fired. Those of others may be due at the same moment:
@@ -453,6 +456,8 @@ bool shard_has_others(const struct shard *s);
 /* Whether anything here is known to be damaged. Alone it is served as far as it is good; with others
  * it is to be replaced. */
 bool shard_is_damaged(const struct shard *s);
+/* Whether log.sync is or was relaxed, so that a majority may lose committed entries. */
+bool shard_may_lose_entries(const struct shard *s);
 /* Up to here our log is committed, synced and sound; 0: nobody knows. */
 uint64_t shard_sound_index(const struct shard *s);
 /**

@@ -89,9 +89,14 @@ static int run_zero(struct io_job *job) {
 
         if (z->from_pos == z->to_pos)
                 return 0;
-        if (z->makes)
-                return (z->allocates ? segment_allocate_file
-                                     : segment_make_file)(job->io, z->path, z->to_pos, &z->made);
+        if (z->makes) {
+                r = (z->allocates ? segment_allocate_file
+                                  : segment_make_file)(job->io, z->path, z->to_pos, &z->made);
+                /* The unfinished file has taken the last blocks, and the cleaner needs them. */
+                if ((r == -ENOSPC || r == -EDQUOT) && io_sync_dir(job->io, z->dir) == -EIO)
+                        return -EIO;
+                return r;
+        }
 
         /* Not by the descriptor that groups are written with: each is told of a failed sync once (fsync(2)), and
          * a group that is synced before this one's end is known has to be told, too. */

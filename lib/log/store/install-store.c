@@ -248,6 +248,10 @@ int incoming_build_store(struct io *io,
         has_sent = next->last_index > keep_index;
         next->sequence = own->sequence + 1;
         if (keep_index > 0) {
+                if (own->pruned_index > next->pruned_index) {
+                        next->pruned_index = own->pruned_index;
+                        next->pruned_term = own->pruned_term;
+                }
                 next->last_index = MAX(next->last_index, keep_index);
                 next->last_time_ms = MAX(next->last_time_ms, own->last_time_ms);
                 r = cut_sent(&b);

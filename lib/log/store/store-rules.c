@@ -70,6 +70,92 @@ int store_rules_add_evicted(struct store_rules *rules, uint64_t offset) {
         return store_rules_add_range(rules, 0, offset);
 }
 
+int store_rules_copy(const struct store_rules *from, struct store_rules *to) {
+        if (!grow(to->rules, to->n_rules_allocated, from->n_rules + 1) ||
+            !grow(to->ranges, to->n_ranges_allocated, from->n_ranges + 1))
+                return -ENOMEM;
+
+        to->expiry_horizon_ms = from->expiry_horizon_ms;
+        for (; to->n_rules < from->n_rules; to->n_rules++)
+                to->rules[to->n_rules] = from->rules[to->n_rules];
+        for (; to->n_ranges < from->n_ranges; to->n_ranges++)
+                to->ranges[to->n_ranges] = from->ranges[to->n_ranges];
+        return 0;
+}
+
+int store_rules_encode(const struct store_rules *rules, size_t max_bytes, struct byte_writer *w) {
+        byte_writer_uleb(w, (uint64_t) MAX(rules->expiry_horizon_ms, INT64_C(0)));
+        byte_writer_uleb(w, rules->n_rules);
+        for (size_t i = 0; i < rules->n_rules; i++) {
+                const struct store_rule *rule = rules->rules + i;
+                const size_t skipped = rule->evicted_offset > 0;
+                const size_t n_fitting = (max_bytes - MIN(max_bytes, w->size)) / 20 + 1;
+                const size_t n = MIN(rule->n_ranges - skipped, n_fitting);
+                uint64_t end = rule->evicted_offset;
+
+                byte_writer_uleb(w, rule->partition_id);
+                byte_writer_uleb(w, rule->purge_offset);
+                byte_writer_uleb(w, rule->evicted_offset);
+                byte_writer_uleb(w, rule->thins_batches);
+                byte_writer_uleb(w, n);
+                for (size_t k = 0; k < n; k++) {
+                        const struct store_range *r =
+                                rules->ranges + rule->first_range + skipped + k;
+
+                        byte_writer_uleb(w, r->first - end);
+                        byte_writer_uleb(w, r->end - r->first);
+                        end = r->end;
+                }
+        }
+        return w->failed ? -ENOMEM : 0;
+}
+
+static int decode_rule(struct byte_reader *b, struct store_rules *rules) {
+        const uint64_t id = byte_reader_uleb(b), purge_offset = byte_reader_uleb(b);
+        uint64_t end = byte_reader_uleb(b);
+        const uint64_t thins_batches = byte_reader_uleb(b), n = byte_reader_uleb(b);
+
+        if (b->failed || thins_batches > 1 ||
+            (rules->n_rules > 0 && id <= rules->rules[rules->n_rules - 1].partition_id))
+                return -EBADMSG;
+        if (store_rules_add_partition(rules, id, purge_offset) < 0 ||
+            store_rules_add_evicted(rules, end) < 0)
+                return -ENOMEM;
+
+        rules->rules[rules->n_rules - 1].thins_batches = thins_batches;
+        for (uint64_t i = 0; i < n; i++) {
+                const uint64_t first = end + byte_reader_uleb(b);
+                const uint64_t next_end = first + byte_reader_uleb(b);
+
+                if (b->failed || first < end || next_end <= first)
+                        return -EBADMSG;
+                end = next_end;
+                if (store_rules_add_range(rules, first, end) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
+int store_rules_decode(const uint8_t *p, size_t n, struct store_rules *rules) {
+        struct byte_reader b;
+        uint64_t horizon_ms, n_rules;
+
+        byte_reader_init(&b, p, n);
+        horizon_ms = byte_reader_uleb(&b);
+        n_rules = byte_reader_uleb(&b);
+        if (b.failed || horizon_ms > INT64_MAX || n_rules == 0)
+                return -EBADMSG;
+
+        rules->expiry_horizon_ms = (int64_t) horizon_ms;
+        for (uint64_t i = 0; i < n_rules; i++) {
+                const int r = decode_rule(&b, rules);
+
+                if (r < 0)
+                        return r;
+        }
+        return byte_reader_left(&b) == 0 ? 0 : -EBADMSG;
+}
+
 static int rule_compare(const void *key, const void *rule) {
         return CMP(*(const uint64_t *) key, ((const struct store_rule *) rule)->partition_id);
 }

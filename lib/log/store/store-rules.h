@@ -42,6 +42,14 @@ int store_rules_add_range(struct store_rules *rules, uint64_t first, uint64_t en
 /* Adds the offsets below @offset, which are in the bucket, as the first range of the last partition. */
 int store_rules_add_evicted(struct store_rules *rules, uint64_t offset);
 
+/* @to: is empty. Return: 0; -ENOMEM. */
+int store_rules_copy(const struct store_rules *from, struct store_rules *to);
+/* For another replica; drmq-protocol(7) specifies the format. Beyond @max_bytes, each partition keeps only its first
+ * ranges, which merely frees less. Return: 0; -ENOMEM. */
+int store_rules_encode(const struct store_rules *rules, size_t max_bytes, struct byte_writer *w);
+/* @rules: is empty, and must be freed after an error too. Return: 0; -EBADMSG; -ENOMEM. */
+int store_rules_decode(const uint8_t *p, size_t n, struct store_rules *rules);
+
 /* Raises the evicted offsets of @s to those of the rules. Returns whether any has changed. */
 bool store_rules_evict(const struct store_rules *rules, struct store *s);
 

@@ -14,6 +14,8 @@
 #define MANIFEST_VERSION_EVICTED 2u
 /* Also has the notes of each pack. It is written only if a pack has a slot. */
 #define MANIFEST_VERSION_NOTES 3u
+/* Also has pruned_index and pruned_term. It is written only if they are set. */
+#define MANIFEST_VERSION_PRUNED 4u
 #define MANIFEST_NEW_NAME STORE_MANIFEST_NAME ".new"
 #define MANIFEST_HEADER_BYTES 56u
 #define MANIFEST_PARTITION_BYTES 32u
@@ -270,6 +272,8 @@ bool store_has_evicted(const struct store *s) {
 }
 
 static uint32_t manifest_version(const struct store *s) {
+        if (s->pruned_index > 0)
+                return MANIFEST_VERSION_PRUNED;
         for (size_t i = 0; i < s->n_packs; i++)
                 if (s->packs[i]->info.slot.is_set || s->packs[i]->notes.dead_ms > 0)
                         return MANIFEST_VERSION_NOTES;
@@ -294,6 +298,10 @@ int store_encode(const struct store *s, struct byte_writer *w) {
         byte_writer_le64(w, (uint64_t) s->last_time_ms);
         byte_writer_le32(w, (uint32_t) s->n_packs);
         byte_writer_le32(w, (uint32_t) s->n_partitions);
+        if (version >= MANIFEST_VERSION_PRUNED) {
+                byte_writer_le64(w, s->pruned_index);
+                byte_writer_le64(w, s->pruned_term);
+        }
         for (size_t i = 0; i < s->n_packs; i++) {
                 pack_info_encode(&s->packs[i]->info, w);
                 if (version >= MANIFEST_VERSION_NOTES)
@@ -397,7 +405,7 @@ int store_decode(struct io *io,
                         return -EBADMSG;
         }
         version = le32_load(p + 8);
-        if (version < MANIFEST_VERSION || version > MANIFEST_VERSION_NOTES)
+        if (version < MANIFEST_VERSION || version > MANIFEST_VERSION_PRUNED)
                 return -EPROTONOSUPPORT;
 
         byte_reader_init(&b, p + 24, half - 24);
@@ -406,6 +414,10 @@ int store_decode(struct io *io,
         s->last_time_ms = (int64_t) byte_reader_le64(&b);
         n_packs = byte_reader_le32(&b);
         n_partitions = byte_reader_le32(&b);
+        if (version >= MANIFEST_VERSION_PRUNED) {
+                s->pruned_index = byte_reader_le64(&b);
+                s->pruned_term = byte_reader_le64(&b);
+        }
         if (le64_load(p + 16) != shard || s->sequence == 0 || s->sequence > INT64_MAX)
                 return -EBADMSG;
 

@@ -67,6 +67,9 @@ struct store {
         bool has_bad_copy;    /* one of the two copies in the manifest is corrupt */
         uint64_t last_index;  /* the last entry that was moved here */
         int64_t last_time_ms; /* its append time */
+        /* Messages are missing that only the entries up to this one delete, and the replica had not applied it
+         * (drmqd/core/repair/ship-room.h); 0: none are. store_copy() does not keep these two. */
+        uint64_t pruned_index, pruned_term;
         struct pack **packs;
         size_t n_packs, n_packs_allocated;
         struct store_partition *partitions; /* by id */

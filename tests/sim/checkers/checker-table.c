@@ -88,8 +88,9 @@ static const struct sim_checker checkers[] = {
         { "store", "compaction", true },  /* every replica can read all that is not deleted */
         { "durable", "crashes", true },   /* synced data is unchanged after a start */
         { "hardstate", "crashes", true }, /* each start has a higher term and state */
-        /* In actors/: nemesis.h, keeper.h, updater.h, timekeeper.h, mirrors.h, owners.h, kafka.h, kafka-group.h, keyed.h */
+        /* In actors/: nemesis.h, absentee.h, keeper.h, updater.h, timekeeper.h, mirrors.h, owners.h, kafka.h, kafka-group.h, keyed.h */
         { "avoided", "slow-node", false },    /* a slow node is marked, and leads nothing */
+        { "fits", "small-disks", false },     /* a replica whose live data fits catches up */
         { "deleted", "policies", true },      /* settings and purges delete only what they may */
         { "revived", "policies", true },      /* a deleted message does not come back */
         { "latest", "compaction", true },     /* compaction keeps the latest value of each key */

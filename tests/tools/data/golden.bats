@@ -291,6 +291,18 @@ serves_store() { # NODE
         for name in first second; do grep -rq "$name-message" "$dir/bucket"; done
 }
 
+@test "a replica that has freed deleted messages in advance is read" {
+        local dir
+
+        dir=$(drmqd_dir pruned)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/pruned/killed.tar.gz"
+        [ "$(od -An -tu4 -j8 -N4 "$dir/data/shard-1/manifest")" -eq 4 ]
+        drmqctl log verify "$dir/data"
+        run_timeout drmq-recv --dir "$dir/data" kept -e
+        prints kept-message
+}
+
 @test "the expiry times of a checkpoint are read" {
         local dir
 

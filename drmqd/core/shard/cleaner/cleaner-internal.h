@@ -57,6 +57,10 @@ struct cleaner {
         bool must_sweep;
         struct store *replaced; /* the store before an installation */
 
+        /* cleaner_prune() */
+        struct store_rules leader_rules;
+        uint64_t leader_index, leader_term;
+
         /* What is due. */
         uint64_t seen_deletions, seen_erasures;
         uint64_t erased_index;  /* I12: the last entry that is known to have erased something */
@@ -126,6 +130,7 @@ static inline struct cleaner *cleaner_of_work(struct cleaner_task *t) {
 /* cleaner.c */
 void cleaner_wake(struct cleaner *c, usec_t usec);
 void cleaner_start(struct cleaner *c, struct cleaner_task *t);
+bool cleaner_is_enabled(const struct cleaner *c);
 bool cleaner_is_blocked(const struct shard *s);
 /* Records a failure for status and the journal. */
 void cleaner_note_failure(struct cleaner *c, int error);

@@ -105,6 +105,9 @@ static usec_t due_usec(const struct pack *p, const struct clean_situation *x, bo
                 return USEC_INFINITY;
         if (p->usage.must_erase || p->health == PACK_REBUILT)
                 return 0;
+        if (x->is_pruning && p->usage.has_deleted &&
+            8 * pack_live_bytes(p) <= 7 * pack_disk_bytes(&p->info))
+                return 0;
         return MIN(sparse_due_usec(p, x, is_wasteful), deleted_due_usec(p, x));
 }
 

@@ -28,8 +28,9 @@ struct clean_situation {
         uint64_t deleted_index; /* that request covers the deletions up to this entry */
         bool separates;         /* the cluster has FEATURE_LEVEL_FLOOR */
         bool is_short;          /* of disk space: one pack at a time, and no merging */
-        bool has_shared;        /* another shard lists some of the packs: also one at a time */
-        bool is_ahead;          /* those packs wait for the other shard */
+        bool is_pruning; /* a catch-up waits for space: an eighth of a pack is worth a rewrite */
+        bool has_shared; /* another shard lists some of the packs: also one at a time */
+        bool is_ahead;   /* those packs wait for the other shard */
 };
 
 struct clean_plan {

@@ -18,7 +18,8 @@ void cleaner_make_plan(struct cleaner *c, const struct store *store) {
                 .request_index = c->status.is_cleaning ? c->probed_index : 0,
                 .deleted_index = c->request_index,
                 .separates = cleaner_grouping(c),
-                .is_short = shard_log_is_below_reserve(c->shard->log),
+                .is_short = shard_log_is_below_reserve(c->shard->log) || cleaner_is_pruning(c),
+                .is_pruning = cleaner_is_pruning(c),
         };
 
         /* The comparison reads the stores of all shards, so it is made only if something is due. */

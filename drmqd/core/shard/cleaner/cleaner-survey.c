@@ -91,6 +91,7 @@ static int survey_commit(struct cleaner_task *t, struct store *next) {
         }
         /* A note is not worth a failure on a full disk. The next manifest has it too. */
         return next->n_packs < n_before ||
+               (next->pruned_index == 0 && shard_log_store(c->shard->log)->pruned_index > 0) ||
                (has_notes && !shard_log_is_below_reserve(c->shard->log)) || c->has_evicted ||
                shard_log_store(c->shard->log)->has_bad_copy;
 }
@@ -118,7 +119,7 @@ static void survey_done(struct cleaner_task *t, int error) {
 bool cleaner_try_survey(struct cleaner *c) {
         const struct store *store = shard_log_store(c->shard->log);
 
-        if (store->n_packs == 0 && !store->has_bad_copy) {
+        if (store->n_packs == 0 && !store->has_bad_copy && store->pruned_index == 0) {
                 c->must_survey = false;
                 note_surveyed(c, c->shard->state->index);
         }

@@ -61,7 +61,7 @@ bool cleaner_start_own(struct cleaner *c, const struct cleaner_task *t) {
 }
 
 bool cleaner_may_hurry(struct cleaner *c, uint64_t n_bytes) {
-        if (is_short(c) ||
+        if (is_short(c) || cleaner_is_pruning(c) ||
             (c->erase_usec > 0 &&
              cleaner_now(c) >= usec_add(c->erase_usec, c->config.within_usec / 4 * 3)))
                 return true;
@@ -486,8 +486,7 @@ static uint64_t short_log_bytes(const struct cleaner *c) {
 
 void cleaner_watch_log(struct cleaner *c) {
         struct shard_log *log = c->shard->log;
-        const uint64_t n_max =
-                c->shard->state->policies.is_enabled && is_short(c) ? short_log_bytes(c) : 0;
+        const uint64_t n_max = cleaner_is_enabled(c) && is_short(c) ? short_log_bytes(c) : 0;
 
         c->is_reclaiming =
                 n_max > 0 && used_bytes_after(log, shard_log_store(log)->last_index) >= n_max;
@@ -536,7 +535,7 @@ static void continue_flush(struct cleaner *c) {
 static bool try_submitted(struct cleaner *c) {
         if (list_is_empty(&c->tasks))
                 return false;
-        if (cleaner_awaits_drop(c)) {
+        if (cleaner_awaits_drop(c) || cleaner_is_pruning(c)) {
                 cleaner_poll_soon(c);
                 return false;
         }
@@ -587,7 +586,14 @@ void cleaner_choose(struct cleaner *c) {
 
         cleaner_on_applied(c);
         sort_shorten_log(c);
-        if (c->flush_index > 0)
+        /* A replica that is behind may never learn that its last entries are committed. */
+        if (cleaner_is_pruning(c))
+                c->flush_index = MIN(c->flush_index, cleaner_applied_end(c));
+        else if (!c->shard->state->policies.is_enabled && shard_is_writable(c->shard))
+                cleaner_log_entry(c); /* a pruned replica was recovered without its leader */
+        /* A new segment could take the space that the manifest needs for freeing the old ones. */
+        if (c->flush_index > 0 &&
+            !(cleaner_is_pruning(c) && cleaner_unadopted_bytes(c, adoptable_index(c)) > 0))
                 continue_flush(c);
         if (c->shard->has_failed)
                 return;
@@ -599,7 +605,7 @@ void cleaner_choose(struct cleaner *c) {
         for (size_t i = 0; i < ELEMENTSOF(tries); i++)
                 if (tries[c->turn++ % ELEMENTSOF(tries)](c))
                         return;
-        if (cleaner_try_sort(c)) /* I9 */
+        if (!cleaner_is_pruning(c) && cleaner_try_sort(c)) /* I9 */
                 return;
 
         /* Nothing tells the cleaner that the disk has filled up while it waits. */

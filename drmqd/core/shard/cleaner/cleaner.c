@@ -5,7 +5,6 @@
 #include <inttypes.h>
 
 #include "base/alloc.h"
-#include "base/bug.h"
 #include "base/messages.h"
 #include "drmqd/core/shard/cleaner/compactor.h"
 
@@ -51,62 +50,6 @@ void cleaner_note_failure(struct cleaner *c, int error) {
         c->status.error = error;
 }
 
-static int add_rule(struct store_rules *rules, const struct partition *p, bool may_evict) {
-        const uint64_t evicted_offset = may_evict ? p->cold.local_offset : 0;
-        const uint64_t first = MAX(p->first_offset, evicted_offset);
-        int r;
-
-        r = store_rules_add_partition(rules, p->id, p->policy.purge_offset);
-        if (r >= 0) {
-                rules->rules[rules->n_rules - 1].thins_batches =
-                        p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED &&
-                        p->policy.n_dead > 0 && p->cold.n_extents == 0;
-                r = store_rules_add_evicted(rules, evicted_offset);
-        }
-        if (r >= 0)
-                r = store_rules_add_range(rules, evicted_offset, p->first_offset);
-        for (size_t i = 0; i < p->policy.n_dead && r >= 0; i++)
-                r = store_rules_add_range(
-                        rules, MAX(p->policy.dead[i].first, first), p->policy.dead[i].end);
-        return r;
-}
-
-/* Adds the seed's partitions from *@at on, up to @last_id (I3 of state/topics/moved.h). */
-static int
-add_held(struct store_rules *rules, const struct seed *seed, size_t *at, uint64_t last_id) {
-        int r = 0;
-
-        for (; seed && *at < seed->n_held && seed->held[*at].id <= last_id && r >= 0; ++*at) {
-                r = store_rules_add_partition(rules, seed->held[*at].id, /* purge_offset= */ 0);
-                if (r >= 0)
-                        r = store_rules_add_range(rules, 0, seed->held[*at].first_offset);
-        }
-        return r;
-}
-
-/* The same decisions as state_batch_fate(). */
-static int copy_rules(const struct state *state, bool may_evict, struct store_rules *rules) {
-        const struct seed *seed = BUG(SPLIT_NO_HOLD) ? NULL : state->moved.seed;
-        size_t n_held = 0;
-        int r;
-
-        rules->has_texts = entry_has_job_texts;
-        rules->expiry_horizon_ms = state->policies.expiry_horizon_ms;
-        r = store_rules_add_partition(rules, PARTITION_OUTCOMES, 0);
-        if (r >= 0)
-                r = store_rules_add_range(rules, 0, UINT64_MAX);
-        for (const struct map_node *n = map_first(&state->partitions); n && r >= 0;
-             n = map_next(n)) {
-                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
-
-                r = add_held(rules, seed, &n_held, p->id);
-                /* A held partition is back in the state if it was deleted, and an operation came late. */
-                if (r >= 0 && p->id != PARTITION_OUTCOMES && !store_rule(rules, p->id))
-                        r = add_rule(rules, p, may_evict);
-        }
-        return r < 0 ? r : add_held(rules, seed, &n_held, UINT64_MAX);
-}
-
 static void submit(struct cleaner *c, enum cleaner_phase phase) {
         c->phase = phase;
         c->step_bytes = 0;
@@ -139,7 +82,7 @@ void cleaner_start(struct cleaner *c, struct cleaner_task *t) {
         c->rules_index = s->state->index;
         r = store_copy(shard_log_store(s->log), &c->next);
         if (r >= 0)
-                r = copy_rules(s->state, t->may_evict, &c->rules);
+                r = cleaner_take_rules(c, t->may_evict);
         c->has_evicted = r >= 0 && store_rules_evict(&c->rules, c->next);
         if (r >= 0 && t->begin)
                 r = t->begin(t, c->next, &c->rules);
@@ -308,7 +251,13 @@ bool cleaner_is_blocked(const struct shard *s) {
 
         return !s->raft || !shard_knows_its_end(s) || store->is_lost ||
                s->state->index < store->last_index ||
+               (shard_is_pruned(s) && !cleaner_is_pruning(s->cleaner)) ||
                (shard_has_others(s) && shard_is_damaged(s) && s->loss_index == 0);
+}
+
+bool cleaner_is_enabled(const struct cleaner *c) {
+        return c->shard->state->policies.is_enabled || cleaner_is_pruning(c) ||
+               (c->shard->log && shard_log_store(c->shard->log)->pruned_index > 0);
 }
 
 static void look(struct cleaner *c) {
@@ -328,7 +277,7 @@ static void look(struct cleaner *c) {
                         end_task(c, -ECANCELED);
                 else if (!c->task->is_ready || c->task->is_ready(c->task))
                         submit(c, CLEANER_STEPPING);
-        } else if (!s->state->policies.is_enabled)
+        } else if (!cleaner_is_enabled(c))
                 c->status.is_cleaning = false;
         else if (cleaner_is_blocked(s) || !retire_replaced(c)) {
                 if (c->status.is_cleaning) {
@@ -350,7 +299,7 @@ static void on_timer(struct io_timer *t, void *userdata) {
 }
 
 void cleaner_check(struct cleaner *c) {
-        if (c->shard->state->policies.is_enabled)
+        if (cleaner_is_enabled(c))
                 cleaner_wake(c, 0);
 }
 
@@ -367,6 +316,12 @@ void cleaner_on_applied(struct cleaner *c) {
         const struct policies *ps = &state->policies;
         const bool is_first = c->enabled_index == 0;
 
+        /* The record of the leader's deletions is no longer needed. */
+        if (shard_log_store(c->shard->log)->pruned_index > 0 && !shard_is_pruned(c->shard) &&
+            !cleaner_is_pruning(c) && !c->must_survey && c->phase == CLEANER_IDLE) {
+                c->must_survey = true;
+                cleaner_wake(c, 0);
+        }
         compactor_on_applied(c->compactor);
         cleaner_watch_log(c);
         if (ps->erased_index > c->erased_index) {
@@ -544,5 +499,6 @@ struct cleaner *cleaner_free(struct cleaner *c) {
                 pack_unref(c->retired[i]);
         mem_free(c->retired);
         store_unref(c->replaced);
+        store_rules_done(&c->leader_rules);
         return mem_free(c);
 }
