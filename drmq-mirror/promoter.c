@@ -18,7 +18,8 @@ struct promoter {
         atomic_bool is_done;
         int result;
         size_t n;
-        const char *names[];
+        size_t n_allocated;
+        const char *names[] _counted_by_(n_allocated);
 };
 
 static int promote(struct promoter *p, size_t first, size_t n) {
@@ -51,6 +52,7 @@ int promoter_start(const struct engine *m, struct promoter **ret) {
 
         if (!p)
                 return log_oom();
+        p->n_allocated = m->topics.n_nodes;
         p->wait_usec = m->timeout_usec;
         p->is_restore = m->restored;
         TOPICS_FOREACH(m, t)

@@ -122,7 +122,7 @@ static void put_unacknowledged(struct writer *w, const struct http_request *q, b
  * how a worker ends its polls. */
 struct unsent {
         size_t n;
-        struct drmq_receipt receipts[];
+        struct drmq_receipt receipts[] _counted_by_(n);
 };
 
 static void release_unless_sent(struct http_request *q) {
@@ -136,12 +136,13 @@ static void release_unless_sent(struct http_request *q) {
 static void keep_until_sent(struct http_request *q, size_t n) {
         struct unsent *u = n > 0 ? mem_alloc(sizeof(*u) + n * sizeof(u->receipts[0])) : NULL;
 
+        if (u)
+                u->n = n;
         for (size_t i = 0; u && i < n; i++)
                 (void) drmq_operation_message(q->userdata, i, u->receipts + i);
         drop_operation(q);
         if (!u)
                 return;
-        u->n = n;
         q->userdata = u;
         q->on_free = release_unless_sent;
         http_unwatch(q);

@@ -37,7 +37,7 @@ struct pool {
         int wake_fd;
         sd_event_source *wake;
         unsigned n_jobs, n_workers;
-        struct worker workers[];
+        struct worker workers[] _counted_by_(n_workers);
 };
 
 static void run_job(struct job *j, drmq_client *c) {

@@ -30,7 +30,7 @@ struct send {
         uint64_t fair_id; /* of a standard queue that gets a MessageGroupId; otherwise 0 */
         size_t n_entries;
         struct sqs_entry *entries;
-        struct sqs_outgoing outgoing[];
+        struct sqs_outgoing outgoing[] _counted_by_(n_entries);
 };
 
 static void send_free(struct http_request *q) {

@@ -25,7 +25,8 @@ struct settle {
         bool is_fifo;
         size_t n_parts, n_pending;
         struct sqs_entry *entries;
-        struct part parts[];
+        size_t n_allocated;
+        struct part parts[] _counted_by_(n_allocated);
 };
 
 static void settle_free(struct http_request *q) {
@@ -122,6 +123,7 @@ static int settle(struct http_request *q,
         if (s) {
                 q->userdata = s;
                 q->on_free = settle_free;
+                s->n_allocated = n;
                 s->is_fifo = queue->is_fifo;
                 s->entries = new (struct sqs_entry, n);
         }

@@ -17,7 +17,7 @@ struct replica_set {
 
 struct replica_sets {
         size_t n;
-        struct replica_set sets[];
+        struct replica_set sets[] _counted_by_(n);
 };
 
 static void take_shard(const struct drmq_shard_view *v, struct replica_set *set) {
@@ -45,8 +45,9 @@ int replica_sets_new(drmq_client *c, struct replica_sets **ret) {
         if (!s)
                 return log_oom();
 
-        for (; s->n < g->n_shards; s->n++)
-                take_shard(g->shards[s->n].leader ?: g->shards[s->n].view, s->sets + s->n);
+        s->n = g->n_shards;
+        for (size_t i = 0; i < s->n; i++)
+                take_shard(g->shards[i].leader ?: g->shards[i].view, s->sets + i);
         *ret = s;
         return 0;
 }

@@ -66,7 +66,7 @@ struct drmq_client {
         uint64_t trial_id;    /* see client_trial_begin(); 0: none */
         char text[CALL_TEXT_MAX];
         /* Those of the call whose error is in text. client_say() resets them. */
-        uint32_t error_code;
+        enum drmq_error error_code;
         Drmq__Proto__Leaders leaders;
 };
 

@@ -112,7 +112,8 @@ struct place {
 struct usage_details {
         uint64_t settings[TOPIC_SETTINGS];
         bool has_keyed_jobs;
-        struct drmq_partition_usage partitions[];
+        size_t n_allocated;
+        struct drmq_partition_usage partitions[] _counted_by_(n_allocated);
 };
 
 static struct usage_details *details_of(const struct drmq_topic_usage *u) {
@@ -284,6 +285,7 @@ static int usage_init(drmq_client *c,
                 return client_no_memory(c);
         memcpy(details->settings, ts->settings[i], sizeof(details->settings));
         details->has_keyed_jobs = false;
+        details->n_allocated = t->n_partitions;
         partitions = details->partitions;
 
         *ret = (struct drmq_topic_usage){ .topic = t,

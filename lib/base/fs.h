@@ -27,12 +27,12 @@ int fd_hold_standard(void);
 /* All of @n bytes at @pos, a byte in the file (write); up to @n, fewer only at the end of the file
  * (read). EINTR is tried again. fd_write_full() writes where the descriptor stands. Return: bytes
  * read, 0 for a write; negative errno, after which a part may have been written. */
-ssize_t fd_pread_full(int fd, void *p, size_t n, uint64_t pos);
-int fd_pwrite_full(int fd, const void *p, size_t n, uint64_t pos);
-int fd_write_full(int fd, const void *p, size_t n);
+[[nodiscard]] ssize_t fd_pread_full(int fd, void *p, size_t n, uint64_t pos);
+[[nodiscard]] int fd_pwrite_full(int fd, const void *p, size_t n, uint64_t pos);
+[[nodiscard]] int fd_write_full(int fd, const void *p, size_t n);
 
 /* fsync(2) of a folder, by path: makes names that were created, renamed or removed in it last. */
-int fs_sync_dir(const char *path);
+[[nodiscard]] int fs_sync_dir(const char *path);
 
 /**
  * fs_read_file() - the whole of a small file
@@ -43,12 +43,12 @@ int fs_sync_dir(const char *path);
  *
  * Return: 0; -EFBIG it has more than @max; -ENOMEM; what open(2) and read(2) say.
  */
-int fs_read_file(const char *path, size_t max, char **ret, size_t *ret_n);
+[[nodiscard]] int fs_read_file(const char *path, size_t max, char **ret, size_t *ret_n);
 
 /* mkdir -p: makes what is missing with @mode (less the umask) and syncs the parent of each made
  * folder, so that they outlive a power cut. Return: 0, also where all was there; -ENOTDIR a part is
  * something else; what mkdir(2) says. */
-int fs_mkdir_parents(const char *path, unsigned mode);
+[[nodiscard]] int fs_mkdir_parents(const char *path, unsigned mode);
 
 /**
  * fs_open_at() - openat(2) and mkdirat(2) where somebody else may have the folder
@@ -60,8 +60,8 @@ int fs_mkdir_parents(const char *path, unsigned mode);
  *
  * Return: a descriptor, 0 for a folder; what open(2) and mkdir(2) say.
  */
-int fs_open_at(int dir_fd, const char *path, int flags, unsigned mode);
-int fs_mkdir_at(int dir_fd, const char *path, unsigned mode);
+[[nodiscard]] int fs_open_at(int dir_fd, const char *path, int flags, unsigned mode);
+[[nodiscard]] int fs_mkdir_at(int dir_fd, const char *path, unsigned mode);
 /* Gives a folder to somebody, never what a link points to. Return: 0; what open(2) and chown(2) say. */
 int fs_chown_folder_at(int dir_fd, const char *path, uid_t uid, gid_t gid);
 

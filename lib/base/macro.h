@@ -28,6 +28,10 @@
 #define _pure_ __attribute__((pure))
 #define _noreturn_ __attribute__((noreturn))
 
+/* Names the field that holds the length of a flexible array, so that fortified calls and the sanitizers check its
+ * bounds. Set that field before the first access. Do not mark an array if other data follows it in its allocation. */
+#define _counted_by_(field) __attribute__((counted_by(field)))
+
 /* Defines f##p(), the form that _cleanup_() calls: frees what the variable holds when it goes out
  * of scope. */
 #define DEFINE_CLEANUP(type, f)                                                                    \

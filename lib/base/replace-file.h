@@ -7,4 +7,4 @@
 
 /* Writes a file atomically and durably, with exactly @mode. A symbolic link at @path is replaced, not followed.
  * Returns 0 or a negative errno. */
-int replace_file(const char *path, const char *text, mode_t mode, uid_t owner);
+[[nodiscard]] int replace_file(const char *path, const char *text, mode_t mode, uid_t owner);

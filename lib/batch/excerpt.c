@@ -17,7 +17,7 @@ struct excerpt_source {
         uint8_t *copy;
         size_t step; /* records between two marks */
         size_t n_marks;
-        struct mark marks[]; /* the last one is at the end of the batch */
+        struct mark marks[] _counted_by_(n_marks); /* the last one is at the end of the batch */
 };
 
 static uint32_t header_crc(const uint8_t *batch) {

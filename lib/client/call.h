@@ -66,7 +66,7 @@ struct call {
         bool is_for_any; /* where it goes is only who is asked first */
         bool in_doubt;   /* an attempt before the last may have been carried out */
         int error;       /* of the last attempt: what a passed deadline reports */
-        uint32_t code;   /* of the refusal that ended it; DRMQ_ERROR_NONE: none did */
+        enum drmq_error code;         /* of the refusal that ended it; DRMQ_ERROR_NONE: none did */
         Drmq__Proto__Leaders leaders; /* according to the last error response */
         char text[CALL_TEXT_MAX];
 };

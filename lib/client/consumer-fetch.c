@@ -701,6 +701,7 @@ static void feed_pump(struct feed *feed) {
                         .consumer = k,
                         .feed = feed,
                         .session = session,
+                        .n_allocated = n,
                 };
                 list_init(&f->served);
                 map_init(&f->by_id, source_compare_id);

@@ -59,7 +59,9 @@ struct fetch {
         size_t n;
         size_t turn;              /* the source that the next request lists first */
         size_t last;              /* that the answer had something of */
-        struct source *sources[]; /* NULL: it is not wanted for this one any more */
+        size_t n_allocated;
+        struct source *sources[] _counted_by_(
+                n_allocated); /* NULL: it is not wanted for this one any more */
 };
 
 struct feed {

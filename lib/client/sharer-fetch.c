@@ -507,7 +507,7 @@ void seat_fetch(struct seat *t) {
                 return;
         }
 
-        *f = (struct sharer_fetch){ .seat = t };
+        *f = (struct sharer_fetch){ .seat = t, .n_allocated = n };
         list_append(&t->fetches, &f->link);
         t->n_fetches++;
         LIST_FOREACH(&t->shares, sh, struct share, of_seat)

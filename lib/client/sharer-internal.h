@@ -42,7 +42,8 @@ struct sharer_fetch {
         uint32_t session_id; /* of the node's fetch session; 0: none */
         bool is_changed;     /* a share has left or was reported, so the session is not continued */
         size_t n;
-        struct share *shares[]; /* NULL: it has gone */
+        size_t n_allocated;
+        struct share *shares[] _counted_by_(n_allocated); /* NULL: it has gone */
 };
 
 struct settling {

@@ -53,10 +53,11 @@ struct cached_topic *topic_cache_put(struct map *cache, const Drmq__Proto__Topic
         t->name = mem_strdup(topic->name);
         if (!t->name)
                 return mem_free(t);
-        for (; t->n < topic->n_partition; t->n++) {
-                const Drmq__Proto__Partition *p = topic->partition[t->n];
+        t->n = topic->n_partition;
+        for (size_t i = 0; i < t->n; i++) {
+                const Drmq__Proto__Partition *p = topic->partition[i];
 
-                t->places[t->n] = (struct topic_place){ p->shard, p->id, p->number };
+                t->places[i] = (struct topic_place){ p->shard, p->id, p->number };
         }
         qsort(t->places, t->n, sizeof(t->places[0]), place_compare);
 

@@ -18,7 +18,7 @@ struct cached_topic {
         char *name;
         usec_t received_usec; /* when messages last came; 0: none have */
         size_t n;
-        struct topic_place places[]; /* by shard, then by id */
+        struct topic_place places[] _counted_by_(n); /* by shard, then by id */
 };
 
 void topic_cache_init(struct map *cache);

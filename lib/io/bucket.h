@@ -100,53 +100,52 @@ struct io_bucket {
 /* All of these return 0 or IO_BUCKET_FAILED. A NULL bucket fails with IO_BUCKET_NO_BUCKET. */
 
 /* Creates or replaces an object. An S3 service checks it against the SHA-256 of the source. */
-int io_bucket_put(struct io_bucket *b,
-                  const char *key,
-                  struct io_file *file,
-                  uint64_t size_bytes,
-                  struct io_bucket_error *error);
-int io_bucket_put_bytes(struct io_bucket *b,
-                        const char *key,
-                        const void *p,
-                        size_t n,
-                        struct io_bucket_error *error);
+[[nodiscard]] int io_bucket_put(struct io_bucket *b,
+                                const char *key,
+                                struct io_file *file,
+                                uint64_t size_bytes,
+                                struct io_bucket_error *error);
+[[nodiscard]] int io_bucket_put_bytes(struct io_bucket *b,
+                                      const char *key,
+                                      const void *p,
+                                      size_t n,
+                                      struct io_bucket_error *error);
 /* Creates an object only if it is absent. Returns 0 if the object holds these bytes, even if it did before,
  * so a call can be repeated after a lost response; rival writers must write different bytes. Two more
  * failures are possible: -EEXIST if it holds other bytes, and -EOPNOTSUPP if the store rejects the
  * condition. Some stores ignore the condition, and replace the object. */
-int io_bucket_create(struct io_bucket *b,
-                     const char *key,
-                     const void *p,
-                     size_t n,
-                     struct io_bucket_error *error);
+[[nodiscard]] int io_bucket_create(struct io_bucket *b,
+                                   const char *key,
+                                   const void *p,
+                                   size_t n,
+                                   struct io_bucket_error *error);
 /* Reads exactly @n bytes at @pos, with one request. */
-int io_bucket_get(struct io_bucket *b,
-                  const char *key,
-                  void *p,
-                  size_t n,
-                  uint64_t pos,
-                  struct io_bucket_error *error);
+[[nodiscard]] int io_bucket_get(struct io_bucket *b,
+                                const char *key,
+                                void *p,
+                                size_t n,
+                                uint64_t pos,
+                                struct io_bucket_error *error);
 /* Reads a whole object of at most @max bytes, and appends a NUL. Free @ret with mem_free(). */
-int io_bucket_get_all(struct io_bucket *b,
-                      const char *key,
-                      size_t max,
-                      void **ret,
-                      size_t *ret_n,
-                      struct io_bucket_error *error);
-int io_bucket_size(struct io_bucket *b,
-                   const char *key,
-                   uint64_t *ret,
-                   struct io_bucket_error *error);
+[[nodiscard]] int io_bucket_get_all(struct io_bucket *b,
+                                    const char *key,
+                                    size_t max,
+                                    void **ret,
+                                    size_t *ret_n,
+                                    struct io_bucket_error *error);
+[[nodiscard]] int
+io_bucket_size(struct io_bucket *b, const char *key, uint64_t *ret, struct io_bucket_error *error);
 /* Succeeds also if there is no such object. */
-int io_bucket_delete(struct io_bucket *b, const char *key, struct io_bucket_error *error);
+[[nodiscard]] int
+io_bucket_delete(struct io_bucket *b, const char *key, struct io_bucket_error *error);
 /* Lists the next objects, at any depth, whose keys start with @prefix and sort after @after. Both may be
  * empty, and @after may point into @page. Keys that violate B5 are left out. @page must be zeroed or
  * come from an earlier call; release it with io_bucket_page_done(), also after a failure. */
-int io_bucket_list(struct io_bucket *b,
-                   const char *prefix,
-                   const char *after,
-                   struct io_bucket_page *page,
-                   struct io_bucket_error *error);
+[[nodiscard]] int io_bucket_list(struct io_bucket *b,
+                                 const char *prefix,
+                                 const char *after,
+                                 struct io_bucket_page *page,
+                                 struct io_bucket_error *error);
 void io_bucket_page_done(struct io_bucket_page *page);
 
 /* Fails if the credentials file or the CA file is unusable. It makes no request and reads at most one small
@@ -160,8 +159,8 @@ int io_bucket_fail(struct io_bucket_error *error,
                    const char *format,
                    ...) _printf_(3, 4);
 /* For implementations: copies @n bytes at @pos of the source. */
-int io_bucket_source_read(const struct io_bucket_source *source,
-                          void *p,
-                          size_t n,
-                          uint64_t pos,
-                          struct io_bucket_error *error);
+[[nodiscard]] int io_bucket_source_read(const struct io_bucket_source *source,
+                                        void *p,
+                                        size_t n,
+                                        uint64_t pos,
+                                        struct io_bucket_error *error);

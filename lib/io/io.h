@@ -244,7 +244,7 @@ uint64_t io_random_u64(struct io *io);
 /* Loads a time zone such as "Europe/Berlin" (base/zone.h). It reads one small file, which C3 permits on the
  * loop if the caller keeps the result. Return: 0; -EINVAL not a zone name; -ENOENT no such zone; -ENOMEM; the
  * error of the read. */
-int io_read_zone(struct io *io, const char *name, struct zone **ret);
+[[nodiscard]] int io_read_zone(struct io *io, const char *name, struct zone **ret);
 
 /* Returns @n bytes of memory for direct writes, or NULL. Its address and @n are multiples of
  * IO_SECTOR_BYTES_MAX. @ret_is_huge tells whether all of it has huge pages. */
@@ -253,47 +253,48 @@ void io_unmap(struct io *io, void *p, size_t n);
 
 /* Files. Negative errno as the system calls give them; -EIO, -ENOSPC, -EMFILE, -ENOENT mean what
  * they say. */
-int io_open(struct io *io, const char *path, unsigned flags, struct io_file **ret);
+[[nodiscard]] int io_open(struct io *io, const char *path, unsigned flags, struct io_file **ret);
 struct io_file *io_file_ref(struct io_file *f);
 struct io_file *io_file_unref(struct io_file *f);
 DEFINE_CLEANUP(struct io_file *, io_file_unref)
 /* Up to @n bytes, fewer only at the end of the file. Return: bytes read; -EAGAIN with
  * IO_READ_NOWAIT only. */
-ssize_t io_pread(struct io_file *f, void *p, size_t n, uint64_t pos, unsigned flags);
+[[nodiscard]] ssize_t io_pread(struct io_file *f, void *p, size_t n, uint64_t pos, unsigned flags);
 /* All of @n bytes, short writes continued. Return: 0; after an error any part may be written. */
-int io_pwrite(struct io_file *f, const void *p, size_t n, uint64_t pos);
+[[nodiscard]] int io_pwrite(struct io_file *f, const void *p, size_t n, uint64_t pos);
 /* Data and the size of the file. */
-int io_fdatasync(struct io_file *f);
+[[nodiscard]] int io_fdatasync(struct io_file *f);
 /* Waits until the device has received what was written to this range, without making it durable.
  * Background writes use it to keep the device's queue short. An error counts as a failed sync. */
-int io_write_back(struct io_file *f, uint64_t from_pos, uint64_t to_pos);
+[[nodiscard]] int io_write_back(struct io_file *f, uint64_t from_pos, uint64_t to_pos);
 /* A hint that starts to load a range into the page cache, and does not wait for it. */
 void io_prefetch(struct io_file *f, uint64_t pos, size_t n);
 /* Like io_pwrite(), for background work: each small piece is written back before the next, so that neither
  * this write nor its later sync delays the syncs of other files for long. */
-int io_pwrite_paced(struct io_file *f, const void *p, size_t n, uint64_t pos);
-int io_truncate(struct io_file *f, uint64_t size);
+[[nodiscard]] int io_pwrite_paced(struct io_file *f, const void *p, size_t n, uint64_t pos);
+[[nodiscard]] int io_truncate(struct io_file *f, uint64_t size);
 /* From one position up to another the file reads as zeroes, as if they had been written, and has
  * the space; what is written there later takes longer to sync. Return: 0; -EOPNOTSUPP the file
  * system cannot: write them. */
-int io_allocate(struct io_file *f, uint64_t from_pos, uint64_t to_pos);
-int io_file_size(struct io_file *f, uint64_t *ret);
+[[nodiscard]] int io_allocate(struct io_file *f, uint64_t from_pos, uint64_t to_pos);
+[[nodiscard]] int io_file_size(struct io_file *f, uint64_t *ret);
 /* Takes an exclusive lock that ends with the file. Return: 0; -EBUSY somebody holds it. */
-int io_lock(struct io_file *f);
+[[nodiscard]] int io_lock(struct io_file *f);
 /* By path. io_stat() of what is not there: -ENOENT. */
-int io_stat(struct io *io, const char *path, struct io_stat *ret);
-int io_rename(struct io *io, const char *from, const char *to);
-int io_link(struct io *io, const char *from, const char *to);
-int io_unlink(struct io *io, const char *path);
-int io_mkdir(struct io *io, const char *path);
-int io_rmdir(struct io *io, const char *path);
+[[nodiscard]] int io_stat(struct io *io, const char *path, struct io_stat *ret);
+[[nodiscard]] int io_rename(struct io *io, const char *from, const char *to);
+[[nodiscard]] int io_link(struct io *io, const char *from, const char *to);
+[[nodiscard]] int io_unlink(struct io *io, const char *path);
+[[nodiscard]] int io_mkdir(struct io *io, const char *path);
+[[nodiscard]] int io_rmdir(struct io *io, const char *path);
 /* Returns new array of new strings, sorted, without . and ..; io_names_free() frees. */
-int io_list(struct io *io, const char *path, char ***ret_names, size_t *ret_n);
+[[nodiscard]] int io_list(struct io *io, const char *path, char ***ret_names, size_t *ret_n);
 char **io_names_free(char **names, size_t n);
-int io_sync_dir(struct io *io, const char *path);
+[[nodiscard]] int io_sync_dir(struct io *io, const char *path);
 /* Bytes of the file system that holds @path: free to us, and in all. Returns -ENODATA, and 0 for
  * both, if the file system reports no size, like an unlimited tmpfs. */
-int io_space(struct io *io, const char *path, uint64_t *ret_free, uint64_t *ret_total);
+[[nodiscard]] int
+io_space(struct io *io, const char *path, uint64_t *ret_free, uint64_t *ret_total);
 /* The physical sector size of the file's device: IO_SECTOR_BYTES or IO_SECTOR_BYTES_MAX. Blocks. */
 uint32_t io_sector_size(struct io_file *f);
 /* Asks the file system to overwrite in place the files that are created below the directory @path
@@ -312,7 +313,7 @@ bool io_job_is_cancelled(void);
 
 /* A deadline that has passed (0, say) fires once the events that are at hand have been handled.
  * Setting again moves it. Return: 0; -ENOMEM. */
-int io_timer_set(struct io *io, struct io_timer *t, usec_t deadline_usec);
+[[nodiscard]] int io_timer_set(struct io *io, struct io_timer *t, usec_t deadline_usec);
 void io_timer_cancel(struct io *io, struct io_timer *t);
 
 /**
@@ -323,16 +324,16 @@ void io_timer_cancel(struct io *io, struct io_timer *t);
  * Nothing is asked for at first: io_stream_want(). A connection that fails becomes readable, and
  * io_stream_read() says why.
  */
-int io_connect(struct io *io,
-               const struct address *a,
-               io_stream_handler_t handler,
-               void *userdata,
-               struct io_stream **ret);
+[[nodiscard]] int io_connect(struct io *io,
+                             const struct address *a,
+                             io_stream_handler_t handler,
+                             void *userdata,
+                             struct io_stream **ret);
 /* Return: bytes; 0 the peer ended; -EAGAIN nothing now; another error: the stream is broken for
  * good. */
-ssize_t io_stream_read(struct io_stream *s, void *p, size_t n);
+[[nodiscard]] ssize_t io_stream_read(struct io_stream *s, void *p, size_t n);
 /* Return: bytes taken (may be fewer than given); -EAGAIN no room now; another error as above. */
-ssize_t io_stream_writev(struct io_stream *s, const struct iovec *iov, size_t n_iov);
+[[nodiscard]] ssize_t io_stream_writev(struct io_stream *s, const struct iovec *iov, size_t n_iov);
 /* Which events the handler is called for from now on. */
 void io_stream_want(struct io_stream *s, unsigned events);
 /* No more is written from here: the peer reads its end behind what was. Reading goes on. */
@@ -346,7 +347,7 @@ struct io_segments io_stream_segments(struct io_stream *s);
  * stream. Reads and writes return -EAGAIN until s->binding is set, and the stream then becomes
  * writable. The other end is not authenticated: it has to prove that it has the same binding.
  * Return: 0; -EOPNOTSUPP; -ENOMEM. */
-int io_stream_encrypt(struct io_stream *s);
+[[nodiscard]] int io_stream_encrypt(struct io_stream *s);
 /* Moves the system calls and the encryption of an open stream to an I/O thread, if there is one. Returns
  * whether it did. The stream can then not be passed to io_stream_encrypt(), and a write that returns
  * -EAGAIN may borrow its bytes: they must stay in place, and be the start of every later write, until

@@ -42,7 +42,8 @@ uint32_t checkpoint_hash(const struct checkpoint *c);
  * Return: 0; -EIO, -ENOSPC, …: those before are still there; what is unfinished goes with the next
  * checkpoint_write() of this index or checkpoint_prune(). -ENOMEM.
  */
-int checkpoint_write(struct io *io, const char *dir, uint64_t shard, const struct checkpoint *c);
+[[nodiscard]] int
+checkpoint_write(struct io *io, const char *dir, uint64_t shard, const struct checkpoint *c);
 
 /* "DIR/checkpoint-00000000000000000001"; returns new string, NULL: no memory. */
 char *checkpoint_path(const char *dir, uint64_t index);

@@ -134,20 +134,20 @@ struct recovery_report {
  *
  * All is synced when it returns. For log/datadir.h.
  */
-int shard_log_create(struct io *io,
-                     const char *dir,
-                     uint64_t shard,
-                     const struct entry *entries,
-                     size_t n_entries,
-                     bool is_blind);
+[[nodiscard]] int shard_log_create(struct io *io,
+                                   const char *dir,
+                                   uint64_t shard,
+                                   const struct entry *entries,
+                                   size_t n_entries,
+                                   bool is_blind);
 
 /* What shard_log_open() begins with, and as that: for a job that makes a shard, so that the loop waits for
  * no disk. @tracer: NULL there. Return: 0 and new, for struct shard_log_config (else recovered_free()). */
-int shard_log_recover(struct io *io,
-                      const char *dir,
-                      uint64_t shard,
-                      const struct tracer *tracer,
-                      struct recovered **ret);
+[[nodiscard]] int shard_log_recover(struct io *io,
+                                    const char *dir,
+                                    uint64_t shard,
+                                    const struct tracer *tracer,
+                                    struct recovered **ret);
 /**
  * shard_log_open() - recover and open
  * @config: borrows until return, but for what it says
@@ -159,12 +159,12 @@ int shard_log_recover(struct io *io,
  * Return: 0; -EBADMSG own metadata is bad in both copies, or missing (the node stops, nothing is
  * deleted); -EPROTONOSUPPORT a newer format; -ENOSPC, -EIO, … of the disk.
  */
-int shard_log_open(struct io *io,
-                   const struct shard_log_config *config,
-                   const struct shard_log_events *events,
-                   void *userdata,
-                   struct shard_log **ret,
-                   struct recovery_report *ret_report);
+[[nodiscard]] int shard_log_open(struct io *io,
+                                 const struct shard_log_config *config,
+                                 const struct shard_log_events *events,
+                                 void *userdata,
+                                 struct shard_log **ret,
+                                 struct recovery_report *ret_report);
 /* Ends jobs under way (waits for them) and frees; entries not yet synced may or may not be on disk.
  * NULL is fine. */
 struct shard_log *shard_log_free(struct shard_log *l);
@@ -232,14 +232,15 @@ DEFINE_CLEANUP(struct log_tail *, log_tail_free)
  * reached: it is tried again every second until on_drained(), what was appended before waits;
  * -EBADMSG the log's tail is damaged; -EIO the log has failed; -ENOMEM.
  */
-int shard_log_append(struct shard_log *l, const struct entry *e);
+[[nodiscard]] int shard_log_append(struct shard_log *l, const struct entry *e);
 /* Like shard_log_append(), but messages may use that part of the reserve. */
-int shard_log_append_within(struct shard_log *l, const struct entry *e, enum room room);
+[[nodiscard]] int
+shard_log_append_within(struct shard_log *l, const struct entry *e, enum room room);
 /* Whether the free space admits @n bytes of such messages. */
 bool shard_log_has_room(const struct shard_log *l, enum room room, uint64_t n);
 /* The same of what another leader has taken: a produce entry gets -ENOSPC only where it would leave less
  * than half of the reserve. */
-int shard_log_append_accepted(struct shard_log *l, const struct entry *e);
+[[nodiscard]] int shard_log_append_accepted(struct shard_log *l, const struct entry *e);
 /* Starts a group write of what has gathered, unless one is under way (then it follows that one). */
 void shard_log_flush(struct shard_log *l);
 /* What is known to be committed; goes into the next group's header. Never goes back. */
@@ -248,10 +249,10 @@ void shard_log_set_commit(struct shard_log *l, uint64_t commit_index);
 /* Writes term and vote (a node and its incarnation), both copies, each synced, then
  * on_hardstate_saved(); behind a truncation or an installation under way. One at a time.
  * Return: 0; -EBUSY; -EIO. */
-int shard_log_save_hardstate(struct shard_log *l,
-                             uint64_t term,
-                             uint64_t vote,
-                             uint64_t vote_incarnation);
+[[nodiscard]] int shard_log_save_hardstate(struct shard_log *l,
+                                           uint64_t term,
+                                           uint64_t vote,
+                                           uint64_t vote_incarnation);
 /* The floor goes with the next shard_log_save_hardstate(), unless a log is installed before that is
  * written. */
 void shard_log_forget_floor(struct shard_log *l);
@@ -266,7 +267,7 @@ void shard_log_set_blind(struct shard_log *l);
  * -EAGAIN meanwhile.
  * Return: 0; -EINVAL below the commit index, or behind the last; -EBUSY one is under way; -EIO.
  */
-int shard_log_truncate(struct shard_log *l, uint64_t last_index);
+[[nodiscard]] int shard_log_truncate(struct shard_log *l, uint64_t last_index);
 
 /**
  * shard_log_install() - let what was received take the log's place (log/install.h)
@@ -288,12 +289,12 @@ int shard_log_truncate(struct shard_log *l, uint64_t last_index);
  *
  * Return: 0; -EBUSY one is under way, or a truncation; -EIO.
  */
-int shard_log_install(struct shard_log *l,
-                      uint64_t last_index,
-                      uint64_t last_term,
-                      bool joins,
-                      bool is_damaged,
-                      const struct log_floor *floor);
+[[nodiscard]] int shard_log_install(struct shard_log *l,
+                                    uint64_t last_index,
+                                    uint64_t last_term,
+                                    bool joins,
+                                    bool is_damaged,
+                                    const struct log_floor *floor);
 
 /**
  * shard_log_sync() - ask for a sync of all that on_synced() has told
@@ -302,7 +303,7 @@ int shard_log_install(struct shard_log *l,
  *
  * Return: 0; 1 it is synced already; -EIO the log has failed.
  */
-int shard_log_sync(struct shard_log *l);
+[[nodiscard]] int shard_log_sync(struct shard_log *l);
 /* Returns true if entry @index is in a group of at most @max_bytes that still gathers behind a write.
  * @ret_usec is when that write began. */
 bool shard_log_gathers(const struct shard_log *l,
@@ -338,9 +339,9 @@ void shard_log_leave_zeroes(struct shard_log *l);
  * is not done, or a truncation is under way; -ENOSPC there is no room for another file, or only in
  * the reserve; -EBADMSG the log's tail is damaged; -EIO the log has failed.
  */
-int shard_log_roll(struct shard_log *l);
+[[nodiscard]] int shard_log_roll(struct shard_log *l);
 /* The same, and the next file may take from the reserve. */
-int shard_log_roll_anyway(struct shard_log *l);
+[[nodiscard]] int shard_log_roll_anyway(struct shard_log *l);
 /* Whether one was asked for, and is not done. */
 bool shard_log_is_rolling(const struct shard_log *l);
 
@@ -371,7 +372,7 @@ void shard_log_segment(const struct shard_log *l, size_t i, struct shard_log_seg
  *
  * Return: 0; -EIO the log has failed.
  */
-int shard_log_drop(struct shard_log *l, uint64_t to_index);
+[[nodiscard]] int shard_log_drop(struct shard_log *l, uint64_t to_index);
 
 /* Whether a drop has been requested and is not finished. */
 bool shard_log_is_dropping(const struct shard_log *l);
@@ -434,8 +435,8 @@ usec_t shard_log_take_longest_sync(struct shard_log *l);
  * Damaged entries are handed over as far as their headers are good; where they are not, the replay
  * steps over them and @apply sees a gap in the indices.
  */
-int shard_log_replay(struct shard_log *l,
-                     uint64_t from_index,
-                     uint64_t to_index,
-                     int (*apply)(void *userdata, const struct entry *e),
-                     void *userdata);
+[[nodiscard]] int shard_log_replay(struct shard_log *l,
+                                   uint64_t from_index,
+                                   uint64_t to_index,
+                                   int (*apply)(void *userdata, const struct entry *e),
+                                   void *userdata);

@@ -122,7 +122,7 @@ static_assert(sizeof(struct fetch_want) == 24, "layout");
 #define FETCH_SESSION_PARTITIONS_MIN 16u
 
 /* What becomes of messages that a member has a lease on. */
-enum settle_kind {
+enum settle_kind : uint8_t {
         SETTLE_ACK = 1,     /* done */
         SETTLE_RELEASE = 2, /* given back untouched: it costs no try, and goes to another at once */
         SETTLE_NACK =
@@ -145,7 +145,7 @@ struct settle_row {
         le32_t n_resets;
         le32_t delivery;
         le32_t delay_ms; /* SETTLE_NACK; 0: as the group has it */
-        uint8_t kind;    /* enum settle_kind */
+        enum settle_kind kind;
         uint8_t zero[3];
 };
 static_assert(sizeof(struct settle_row) == 48, "layout");
@@ -171,7 +171,7 @@ struct group_want {
 };
 static_assert(sizeof(struct group_want) == 24, "layout");
 
-enum catch_up_kind {
+enum catch_up_kind : uint8_t {
         CATCH_UP_SEGMENT = 1,
         CATCH_UP_CHECKPOINT = 2,
         CATCH_UP_PACK_SEGMENT = 3,
@@ -184,7 +184,7 @@ struct catch_up_file {
         le64_t index; /* first index of a segment, index of a checkpoint, id of a pack */
         le64_t n_bytes;
         le64_t identity; /* another one for any other bytes */
-        uint8_t kind;    /* enum catch_up_kind */
+        enum catch_up_kind kind;
         uint8_t zero[7];
 };
 static_assert(sizeof(struct catch_up_file) == 32, "layout");

@@ -60,7 +60,7 @@ enum raft_reason {
 /* Fields that a kind does not name are 0. What it carries beside it, as RAFT_APPEND its entries, is
  * the owner's. */
 struct raft_message {
-        unsigned kind;
+        enum raft_message_kind kind;
         unsigned flags;
         uint64_t group;
         uint64_t from;

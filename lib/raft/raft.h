@@ -212,10 +212,10 @@ bool raft_wants(const struct raft *r, struct raft_proposal *ret);
  * Return: 0, and the index and the term that it gets; -EAGAIN this node does not lead; -EBUSY
  * leadership is being handed over, or what raft_wants() comes first; -ENOMEM.
  */
-int raft_propose(struct raft *r,
-                 const struct raft_proposal *p,
-                 uint64_t *ret_index,
-                 uint64_t *ret_term);
+[[nodiscard]] int raft_propose(struct raft *r,
+                               const struct raft_proposal *p,
+                               uint64_t *ret_index,
+                               uint64_t *ret_term);
 /* The last proposal was not appended after all (the log refused it). At once, before anything else
  * is called. */
 void raft_withdraw(struct raft *r, uint64_t index);
@@ -329,7 +329,7 @@ void raft_snapshot_done(struct raft *r,
  * before it is answered, or with -ESTALE (leadership moved, or no answer came: ask again);
  * -EAGAIN no leader is known, or RAFT_READS_MAX wait; -ENOMEM.
  */
-int raft_read(struct raft *r, usec_t now_usec, uint64_t token);
+[[nodiscard]] int raft_read(struct raft *r, usec_t now_usec, uint64_t token);
 
 /**
  * raft_change() - change the membership (thesis 4.3)
@@ -340,7 +340,8 @@ int raft_read(struct raft *r, usec_t now_usec, uint64_t token);
  * had no room a moment ago; -EINVAL membership_check() refuses @target, or it is joint; -EMSGSIZE with
  * the old voters it is too large.
  */
-int raft_change(struct raft *r, usec_t now_usec, const struct raft_membership *target);
+[[nodiscard]] int
+raft_change(struct raft *r, usec_t now_usec, const struct raft_membership *target);
 
 /**
  * raft_transfer() - hand leadership over (thesis 3.10)

@@ -31,7 +31,7 @@ struct operation {
         struct byte_reader *rest;  /* I3 */
 };
 
-enum operand_type {
+enum operand_type : uint8_t {
         OPERAND_END,
         OPERAND_U8,
         OPERAND_ULEB,
@@ -46,8 +46,8 @@ enum operand_type {
 struct operand {
         const char *name;
         uint16_t at;  /* in struct operation */
-        uint8_t type; /* enum operand_type */
-        uint8_t item[OPERATION_ITEM_FIELDS_MAX + 1];
+        enum operand_type type;
+        enum operand_type item[OPERATION_ITEM_FIELDS_MAX + 1];
         uint32_t max_length;
 };
 

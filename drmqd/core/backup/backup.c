@@ -51,7 +51,8 @@ struct backup {
         char text[400];
         struct backup_shard shards[SHARD_NUMBER_MAX + 1];
         size_t n_members;
-        struct backup_node members[];
+        size_t n_allocated;
+        struct backup_node members[] _counted_by_(n_allocated);
 };
 
 static bool is_local(const struct backup_node *m) {
@@ -371,6 +372,7 @@ static int backup_begin(struct request *r, const struct cluster *c) {
                 mem_free(x);
                 return -ENOMEM;
         }
+        x->n_allocated = c->nodes.n_nodes;
         x->broker = b;
         x->request = r;
         x->attempt = io_random_u64(b->io);

@@ -545,7 +545,8 @@ struct spread_shard {
 
 struct plan_spread {
         size_t n;
-        struct spread_shard shards[]; /* ascending by number */
+        size_t n_allocated;
+        struct spread_shard shards[] _counted_by_(n_allocated); /* ascending by number */
 };
 
 int plan_spread_new(const struct state *metadata, struct plan_spread **ret) {
@@ -555,6 +556,7 @@ int plan_spread_new(const struct state *metadata, struct plan_spread **ret) {
         p = mem_alloc0(sizeof(*p) + (c->shards.n_nodes + 1) * sizeof(p->shards[0]));
         if (!p)
                 return -ENOMEM;
+        p->n_allocated = c->shards.n_nodes + 1;
 
         MAP_FOREACH(&c->shards, i) {
                 const struct cluster_shard *s = CONTAINER_OF(i, struct cluster_shard, by_number);

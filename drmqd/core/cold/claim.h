@@ -41,7 +41,7 @@ struct claims {
 /* Sets c->state, and fails if there is a second writer. */
 int claims_check(struct claims *c);
 /* Stores c->own, checks as claims_check() does, and deletes the older claims. */
-int claims_store(struct claims *c);
+[[nodiscard]] int claims_store(struct claims *c);
 /* Finds out whether the store has conditional writes, by creating the stored claim again. */
 int claims_probe(struct claims *c, bool *ret);
 /* Checks again, and records the conflict if the foreign claim is still there. */

@@ -26,7 +26,8 @@ struct await {
         uint64_t failed_shard;
         uint64_t layout; /* see layout_of() */
         bool is_content; /* with what is known here */
-        struct await_part parts[];
+        size_t n_allocated;
+        struct await_part parts[] _counted_by_(n_allocated);
 };
 
 /* A value that changes when a split gives partitions to another shard, or a replica comes to this node. */
@@ -108,6 +109,7 @@ static bool await_begin(struct request *r,
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return true;
         }
+        a->n_allocated = n_shards;
         a->request = r;
         a->handler = handler;
         a->layout = layout_of(b);

@@ -43,7 +43,8 @@ struct group_call {
         size_t n_known;  /* of a join: partitions that are there */
         bool has_reason; /* of a settle request: its reason is logged */
         char *warning;   /* of a settle request; may be NULL */
-        struct settle_result results[];
+        size_t n_allocated;
+        struct settle_result results[] _counted_by_(n_allocated);
 };
 struct group_call *group_call_free(struct group_call *call);
 DEFINE_CLEANUP(struct group_call *, group_call_free)

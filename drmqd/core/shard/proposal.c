@@ -13,6 +13,7 @@ struct proposal *proposal_new(enum entry_kind kind, unsigned n_slices) {
                 return NULL;
 
         list_init(&p->link);
+        p->n_allocated = n_slices;
         p->entry.kind = kind;
         p->entry.n_slices = n_slices;
         p->entry.slices = n_slices > 0 ? p->slices : NULL;

@@ -27,7 +27,8 @@ struct proposal {
         struct key_hash *keys; /* that it logs, which stay in the head until then; mem_free() */
         size_t n_keys;
         enum room room; /* a leader's own: for its messages on a full disk */
-        struct entry_slice slices[];
+        unsigned n_allocated;
+        struct entry_slice slices[] _counted_by_(n_allocated);
 };
 
 /* Returns new. @n_slices 0 for other kinds than produce. */

@@ -26,7 +26,7 @@ struct completion {
         size_t n_pending; /* calls, or the last entry; 0: the attempt has failed */
         bool has_failed;
         size_t n_participants;
-        struct participant participants[];
+        struct participant participants[] _counted_by_(n_participants);
 };
 
 static int completion_compare(const void *key, const struct map_node *n) {
@@ -71,7 +71,7 @@ static void propose_complete(struct shard *s,
                                                               : TRANSACTION_ABORTED;
         transaction_write_status(w, t->id, &status);
         t->ticket = shard_next_ticket(s);
-        transaction_propose(s, w, waiter, on_done);
+        (void) transaction_propose(s, w, waiter, on_done);
 }
 
 void completion_decide(struct broker *b,
@@ -90,7 +90,7 @@ void completion_decide(struct broker *b,
         transaction_write_status(&w, t->id, status);
         t->ticket = shard_next_ticket(s);
         if (!ids) {
-                transaction_propose(s, &w, waiter, on_done);
+                (void) transaction_propose(s, &w, waiter, on_done);
                 return;
         }
         if (!transaction_propose(s, &w, /* waiter= */ NULL, /* on_done= */ NULL)) {
@@ -163,8 +163,8 @@ static struct completion *completion_new(struct broker *b,
                                          const struct shard *s,
                                          const struct completion_key *key,
                                          const struct transaction *t) {
-        struct completion *c =
-                mem_alloc0(sizeof(*c) + count_shards(t) * sizeof(c->participants[0]));
+        const size_t n_shards = count_shards(t);
+        struct completion *c = mem_alloc0(sizeof(*c) + n_shards * sizeof(c->participants[0]));
         struct participant *p;
 
         if (!c)
@@ -180,10 +180,10 @@ static struct completion *completion_new(struct broker *b,
                 return NULL;
         }
 
+        c->n_participants = n_shards;
         p = c->participants;
         for (size_t at = 0; at < t->n_members; p++) {
                 p->completion = c;
-                c->n_participants++;
                 p->call.shard = t->members[at].shard;
                 p->call.message = next_end(t, &t->status, c->partition_ids, &at);
                 p->call.message.id = c->id;

@@ -148,7 +148,7 @@ static void log_change(const struct change *c,
         w->is_creation = !c->t;
         if (c->t)
                 c->t->ticket = shard_next_ticket(c->shard);
-        transaction_propose(c->shard, operations, &w->waiter, on_applied);
+        (void) transaction_propose(c->shard, operations, &w->waiter, on_applied);
 }
 
 static void log_status(const struct change *c, const struct transaction_status *status) {

@@ -54,10 +54,10 @@ void transaction_calls_stop(struct transaction_service *x);
 /* Proposes the operations in @w, and empties it. @waiter may be NULL; it is told in any case, perhaps within
  * this call. Returns false if the entry is already known to have failed. If it fails later, so does everything
  * that was proposed after it. */
-bool transaction_propose(struct shard *s,
-                         struct byte_writer *w,
-                         struct waiter *waiter,
-                         void (*on_done)(struct waiter *w, int error));
+[[nodiscard]] bool transaction_propose(struct shard *s,
+                                       struct byte_writer *w,
+                                       struct waiter *waiter,
+                                       void (*on_done)(struct waiter *w, int error));
 /* Whether the proposal with @ticket may still be applied. */
 bool ticket_is_in_flight(const struct shard *s, uint64_t ticket);
 /* Proposes the markers of an END, and appends that operation to @w for the caller to propose next. */

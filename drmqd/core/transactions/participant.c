@@ -386,7 +386,7 @@ void participant_end(struct request *r, const Drmq__Proto__TransactionRequest *q
         e->request = r;
         e->shard = s->number;
         transaction_propose_markers(r->broker, s, q, &w);
-        transaction_propose(s, &w, &e->waiter, on_ended);
+        (void) transaction_propose(s, &w, &e->waiter, on_ended);
 }
 
 struct query {
@@ -417,7 +417,7 @@ static void end_queried(struct broker *b, struct shard *s, const struct transact
         end.home_index = call->response.index;
         end.is_commit = phase == TRANSACTION_COMMITTING || phase == TRANSACTION_COMMITTED;
         transaction_propose_markers(b, s, &end, &operations);
-        transaction_propose(s, &operations, /* waiter= */ NULL, /* on_done= */ NULL);
+        (void) transaction_propose(s, &operations, /* waiter= */ NULL, /* on_done= */ NULL);
 }
 
 static void on_queried(struct transaction_call *call) {

@@ -34,7 +34,7 @@ static void forget_unused(struct broker *b, struct shard *s) {
                 n++;
         }
         if (n > 0)
-                transaction_propose(s, &w, /* waiter= */ NULL, /* on_done= */ NULL);
+                (void) transaction_propose(s, &w, /* waiter= */ NULL, /* on_done= */ NULL);
 }
 
 /* Returns whether the time is over. In either case, notes when to check again. */

@@ -836,7 +836,8 @@ struct kept_survey {
         struct drmq_groups_survey survey;
         const uint32_t *n_in_topic; /* for each queue */
         size_t n_backlogs;
-        struct drmq_backlog backlogs[];
+        size_t n_allocated;
+        struct drmq_backlog backlogs[] _counted_by_(n_allocated);
 };
 
 static int survey_keep(drmq_client *c, struct survey *s, const struct drmq_groups_survey **ret) {
@@ -876,6 +877,7 @@ static int survey_keep(drmq_client *c, struct survey *s, const struct drmq_group
                 .unavailable_topics = topics,
                 .n_unavailable_topics = survey_find_topics(s, topics),
         };
+        result->n_allocated = s->backlogs.n;
         result->n_backlogs = backlogs_sum(&s->backlogs, result->backlogs);
         for (struct drmq_backlog *b = result->backlogs; b < result->backlogs + result->n_backlogs;
              b++)

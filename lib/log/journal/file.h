@@ -22,8 +22,8 @@ struct journal_file {
 };
 
 /* If space or memory is short, this returns 0 and leaves f->file NULL. */
-int journal_file_create(struct journal_file *f);
+[[nodiscard]] int journal_file_create(struct journal_file *f);
 /* Writes and syncs f->record, whose length is @n. */
-int journal_file_write(const struct journal_file *f, uint64_t sequence, size_t n);
+[[nodiscard]] int journal_file_write(const struct journal_file *f, uint64_t sequence, size_t n);
 void journal_file_done(struct journal_file *f);
-int journal_file_remove(struct io *io, struct datadir *dir);
+[[nodiscard]] int journal_file_remove(struct io *io, struct datadir *dir);

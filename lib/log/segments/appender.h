@@ -43,6 +43,6 @@ int appender_open(struct io *io,
                   int64_t *ret_last_time_ms);
 
 /* Return: 0; -EMSGSIZE; -ENOMEM, -EIO, -ENOSPC: what was being written may or may not be there. */
-int appender_write(struct appender *a, const struct entry *e);
+[[nodiscard]] int appender_write(struct appender *a, const struct entry *e);
 /* Notes behind it all that it is durable, and commit_index. */
 int appender_note(struct appender *a);

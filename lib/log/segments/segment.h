@@ -164,7 +164,8 @@ int segment_begin(struct io *io,
  * synced. */
 int segment_close(struct io_file *file, const struct segment_footer *footer, uint32_t salt);
 /* The same, but the zeroes behind the footer stay: they are cut off later (trim.c). */
-int segment_write_footer(struct io_file *file, const struct segment_footer *footer, uint32_t salt);
+[[nodiscard]] int
+segment_write_footer(struct io_file *file, const struct segment_footer *footer, uint32_t salt);
 
 /* Whether zeroes behind the footer are still to be cut off. */
 static inline bool segment_is_long(const struct segment *s) {

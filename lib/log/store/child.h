@@ -32,4 +32,4 @@ struct child_order {
 
 /* Fills the empty directory @dir, and syncs it. It changes no reference counts, so it may run in a job. Blocks.
  * Return: 0; -EBADMSG the parent's files are corrupt; -ENOSPC, -EIO, -ENOMEM, …. */
-int child_write(struct io *io, const char *dir, const struct child_order *order);
+[[nodiscard]] int child_write(struct io *io, const char *dir, const struct child_order *order);

@@ -24,9 +24,8 @@ bool cold_marker_lists(const struct cold_marker *m, const uint8_t id[static 16])
 
 /* These block, and return 0 or IO_BUCKET_FAILED. A missing marker has the cause IO_BUCKET_NO_KEY. */
 int cold_marker_load(struct io_bucket *b, struct cold_marker *ret, struct io_bucket_error *error);
-int cold_marker_save(struct io_bucket *b,
-                     const struct cold_marker *m,
-                     struct io_bucket_error *error);
+[[nodiscard]] int
+cold_marker_save(struct io_bucket *b, const struct cold_marker *m, struct io_bucket_error *error);
 /* Like cold_marker_load(), but fails with IO_BUCKET_DENIED unless @cluster_id is the owner. Call it before
  * writing or deleting objects. @ret may be NULL. */
 int cold_marker_check(struct io_bucket *b,

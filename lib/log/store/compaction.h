@@ -63,7 +63,7 @@ int compaction_begin(struct compaction *c,
                      const struct store_rules *rules);
 int compaction_step(struct compaction *c, uint64_t *io_bytes);
 /* Return: 0 nothing has changed; 1 save @next; STORE_TASK_GOES_ON. */
-int compaction_commit(struct compaction *c, struct store *next);
+[[nodiscard]] int compaction_commit(struct compaction *c, struct store *next);
 /* Ends a task that has succeeded, and adds its work to @sums.
  * Return: 1 another task must follow; 0 the pass is complete; -EBADMSG it is complete, but a partition was
  * compacted only up to a corrupt or lost range. */

@@ -290,14 +290,15 @@ int pack_row_describe(struct pack_row *row, const uint8_t *batch);
  * @row: read from another pack together with this very batch, or passed through pack_row_describe()
  * @batch: row.n_bytes to copy; NULL for a lost range, or if the pack has a segment (then set row.pos)
  * Return: 0; -EINVAL out of order; -EFBIG the pack would pass 4 GiB; -ENOSPC, -EIO, -ENOMEM. */
-int pack_writer_add(struct pack_writer *w, const struct pack_row *row, const uint8_t *batch);
+[[nodiscard]] int
+pack_writer_add(struct pack_writer *w, const struct pack_row *row, const uint8_t *batch);
 bool pack_writer_is_empty(const struct pack_writer *w);
 void pack_writer_set_slot(struct pack_writer *w, struct pack_slot slot);
 /* Writes and syncs the batches so far, so that the final sync is short. */
-int pack_writer_sync(struct pack_writer *w);
+[[nodiscard]] int pack_writer_sync(struct pack_writer *w);
 /* Completes the file, and syncs it and its name.
  * Return: 0 and a new pack, or NULL if no row was added; -ENOSPC, -EIO, -ENOMEM. */
-int pack_writer_finish(struct pack_writer *w,
-                       uint64_t first_index,
-                       uint64_t last_index,
-                       struct pack **ret);
+[[nodiscard]] int pack_writer_finish(struct pack_writer *w,
+                                     uint64_t first_index,
+                                     uint64_t last_index,
+                                     struct pack **ret);

@@ -87,6 +87,6 @@ int store_rewrite_step(struct store_rewrite *w, uint64_t *io_bytes);
 /* After the last step: sets @ret to the new packs, which are synced, and returns their number. Borrows. */
 size_t store_rewrite_results(const struct store_rewrite *w, struct pack *const **ret);
 /* Replaces the old packs with the new ones in the store of the order. Return: 0; errors of store_replace(). */
-int store_rewrite_commit(const struct store_rewrite *w, struct store *next);
+[[nodiscard]] int store_rewrite_commit(const struct store_rewrite *w, struct store *next);
 /* The pack in which the last corrupt batch was found, or NULL. @ret_row describes that batch. */
 struct pack *store_rewrite_bad_pack(const struct store_rewrite *w, struct pack_row *ret_row);

@@ -140,7 +140,7 @@ bool store_partition_may_mix(const struct store_partition *a, const struct store
 void store_partition_mix(struct store_partition *to, const struct store_partition *other);
 /* Replaces the manifest atomically, and syncs it. Blocks.
  * Return: 0; -EIO either version may be on disk: stop; -ENOSPC, -ENOMEM, … nothing has changed. */
-int store_save(struct io *io, const char *dir, const struct store *s);
+[[nodiscard]] int store_save(struct io *io, const char *dir, const struct store *s);
 /* Unlinks the packs that are neither in @s nor among the @n_kept ids, and an unfinished manifest. No pack
  * may be being written. Blocks. */
 int store_sweep(

@@ -24,7 +24,7 @@ enum node_role {
 /* All zero is the default: no rack, and both roles. */
 struct node_labels {
         char rack[NODE_RACK_MAX + 1]; /* empty: none */
-        unsigned only_role;           /* enum node_role; 0: the node has both */
+        enum node_role only_role;     /* 0: the node has both */
 };
 
 /* All zero is the default class, whose shards take the topics that ask for no replica count. */

@@ -177,9 +177,10 @@ static int split_read(struct operation *op, struct split **ret) {
         x->parent = op->shard;
         x->child = op->number;
         x->class = (struct shard_class){ (unsigned) op->kind, op->flag != 0 };
-        for (uint64_t last = PARTITION_OUTCOMES; x->n_ids < op->n; last = x->ids[x->n_ids++]) {
-                x->ids[x->n_ids] = byte_reader_uleb(&op->items);
-                if (x->ids[x->n_ids] <= last)
+        x->n_ids = op->n;
+        for (size_t i = 0; i < x->n_ids; i++) {
+                x->ids[i] = byte_reader_uleb(&op->items);
+                if (x->ids[i] <= (i > 0 ? x->ids[i - 1] : PARTITION_OUTCOMES))
                         return -EBADMSG;
         }
         *ret = TAKE_PTR(x);

@@ -50,7 +50,8 @@ struct split {
         enum split_phase phase;
         struct shard_class class; /* of the child */
         size_t n_ids;
-        uint64_t ids[]; /* the partitions that go, ascending; some may have been deleted since */
+        uint64_t ids[] _counted_by_(
+                n_ids); /* the partitions that go, ascending; some may have been deleted since */
 };
 
 /* Returns NULL if the shard is not being split. */

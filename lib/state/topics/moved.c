@@ -213,6 +213,7 @@ static struct seed *seed_describe(
 
         if (!seed)
                 return NULL;
+        seed->n_held = n;
         seed->parent = parent;
         seed->child = child;
         seed->index = s->index;
@@ -221,8 +222,7 @@ static struct seed *seed_describe(
         for (size_t i = 0; i < n; i++) {
                 const struct partition *p = state_partition(s, ids[i]);
 
-                seed->held[seed->n_held++] =
-                        (struct held_partition){ ids[i], p ? p->first_offset : 0 };
+                seed->held[i] = (struct held_partition){ ids[i], p ? p->first_offset : 0 };
         }
         return seed;
 }
@@ -376,7 +376,8 @@ static int seed_decode(struct byte_reader *b, struct seed **ret) {
         seed = mem_alloc0(seed_size(n));
         if (!seed)
                 return -ENOMEM;
-        for (struct held_partition *h = seed->held; seed->n_held < n; seed->n_held++, h++) {
+        seed->n_held = n;
+        for (struct held_partition *h = seed->held; h < seed->held + n; h++) {
                 h->id = byte_reader_uleb(b);
                 h->first_offset = byte_reader_uleb(b);
                 if (h->id <= (h > seed->held ? h[-1].id : PARTITION_OUTCOMES))

@@ -39,7 +39,7 @@ struct seed {
         uint8_t *state; /* from state_encode() */
         size_t state_bytes;
         size_t n_held;
-        struct held_partition held[]; /* ascending by id */
+        struct held_partition held[] _counted_by_(n_held); /* ascending by id */
 };
 
 /* Part of struct state. */

@@ -181,7 +181,7 @@ struct pending_offset {
         uint64_t index; /* of its entry */
         char *group;
         size_t n_bytes;
-        uint8_t operations[];
+        uint8_t operations[] _counted_by_(n_bytes);
 };
 
 /* A commit here is whole only if the log of that shard has the entry with this index. A participant depends

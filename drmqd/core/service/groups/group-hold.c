@@ -152,7 +152,7 @@ void handle_group_hold(struct request *r) {
         call->request = r;
         call->shard = s;
         call->coordinator = s->coordinator;
-        call->n = n;
+        call->n = call->n_allocated = n;
         coordinator_ask(s->coordinator, &call->ask, hold_on_done);
         for (size_t i = 0; i < n; i++) {
                 struct group_settle token = token_of(rows + i);

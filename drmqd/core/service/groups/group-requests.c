@@ -814,7 +814,7 @@ void handle_group_settle(struct request *r) {
         call->request = r;
         call->shard = s;
         call->coordinator = c = s->coordinator;
-        call->n = n;
+        call->n = call->n_allocated = n;
         call->has_reason = reports.has_reason;
         call->warning = TAKE_PTR(delays.warning);
         settle_reports_disable_breakers(&reports, s, rows, n);

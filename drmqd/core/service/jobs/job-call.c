@@ -309,6 +309,7 @@ struct job_call *job_call_new(struct request *r,
                 return NULL;
         }
 
+        call->n_allocated = n_items;
         call->request = r;
         call->message = TAKE_PTR(*message);
         call->shard = s;

@@ -77,7 +77,8 @@ struct job_call {
         void (*handler)(struct request *r); /* job-terms.c: resumes the request */
 
         size_t n_items;
-        struct job_item items[];
+        size_t n_allocated;
+        struct job_item items[] _counted_by_(n_allocated);
 };
 
 /* Makes a call with room for @n_items, and takes *@message. @group is NULL if the partition must belong to a

@@ -30,7 +30,7 @@ struct append {
         struct request *request;
         struct shard *shard;
         size_t n_rows;
-        struct mirror_result results[];
+        struct mirror_result results[] _counted_by_(n_rows);
 };
 
 /* The entry while it is built. */

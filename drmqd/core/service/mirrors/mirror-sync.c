@@ -133,7 +133,8 @@ struct sync {
         struct shard *shard;
         size_t n_new, metadata_bytes, n_marks; /* that the entry adds */
         size_t n_results;
-        Drmq__Proto__MirrorSyncResult results[];
+        size_t n_allocated;
+        Drmq__Proto__MirrorSyncResult results[] _counted_by_(n_allocated);
 };
 
 static void on_synced(struct waiter *w, int error) {
@@ -429,6 +430,7 @@ void handle_mirror_sync(struct request *r) {
         if (!s)
                 return;
 
+        x->n_allocated = n_groups;
         x->request = r;
         x->shard = s;
         for (size_t i = 0; i < q->n_partition; i++) {

@@ -79,7 +79,7 @@ int turns_add(struct turns *t, struct turn *x, enum turn_kind kind) {
                 lane = id_table_add(t->lanes + kind, id, sizeof(*lane));
                 if (!lane)
                         return -ENOMEM;
-                lane->kind = (uint8_t) kind;
+                lane->kind = kind;
                 list_init(&lane->messages);
                 list_init(&lane->link);
                 if (kind != TURN_RETURNED)

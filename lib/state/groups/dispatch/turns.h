@@ -22,7 +22,7 @@
 
 #define TURNS_ADVANCE_MAX 8u
 
-enum turn_kind {
+enum turn_kind : uint8_t {
         TURN_NEW,
         TURN_RETRY,
         TURN_RETURNED,
@@ -44,7 +44,8 @@ struct turn_lane {
         uint64_t n_running; /* of its key; 0 unless they are counted */
         uint64_t sequence;  /* increases along turns.order */
         uint32_t n_messages;
-        uint8_t kind, n_advance;
+        enum turn_kind kind;
+        uint8_t n_advance;
 };
 
 struct turns {

@@ -95,8 +95,8 @@ static bool chunk_append(struct run_stream *t, struct run_chunk *c, const void *
                 c->link.prev->next = t->chunks.prev = &c->link;
                 t->n_bytes += capacity - capacity_of(c->size);
         }
-        memcpy(c->data + c->size, p, n);
         c->size += n;
+        memcpy(c->data + c->size - n, p, n);
         return true;
 }
 

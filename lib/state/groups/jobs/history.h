@@ -52,7 +52,7 @@ struct run_chunk {
                 ends; /* a bit for each enum run_end, one if a job has an id, and one if it is reduced */
         struct run_sums sums;
         size_t size;
-        uint8_t data[];
+        uint8_t data[] _counted_by_(size);
 };
 
 struct run_step {

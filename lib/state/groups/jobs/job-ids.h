@@ -58,7 +58,7 @@ static inline bool job_keys_match(const struct job_key *a, const struct job_key 
                 b->sender == JOB_SENDER_SHARED);
 }
 
-enum run_outcome {
+enum run_outcome : uint8_t {
         JOB_RUN_WAITING,
         JOB_RUN_STARTED,
         JOB_RUN_FAILED,
@@ -75,7 +75,7 @@ struct job_run {
         uint64_t result_until_ms;
         uint64_t letter_partition_id, letter_offset; /* the id is 0 if it is unknown */
         uint32_t attempt, n_retries;
-        uint8_t outcome; /* enum run_outcome */
+        enum run_outcome outcome;
         bool decides;    /* the group is known to decide the job's result */
 };
 

@@ -44,12 +44,12 @@ struct group;
 struct groups;
 struct state;
 
-enum group_breaker {
+enum group_breaker : uint32_t {
         BREAKER_ON = 1,
         BREAKER_OFF = 2,
 };
 
-enum group_fair {
+enum group_fair : uint32_t {
         FAIR_ON = 1,
         FAIR_OFF = 2,
 };
@@ -58,12 +58,12 @@ enum group_fair {
 struct group_rules {
         /* These replace what members ask for when they join. */
         uint32_t lease_ms, tries, backoff_min_ms, backoff_max_ms;
-        uint32_t breaker; /* enum group_breaker */
+        enum group_breaker breaker;
         uint32_t per_key;
         uint32_t concurrency;     /* of the whole group if the pool has slots, else of this shard */
         uint32_t rate, period_ms; /* of the whole group */
         uint32_t weight, total_weight; /* this shard has weight / total_weight of the rate */
-        uint32_t fair;                 /* enum group_fair */
+        enum group_fair fair;
 };
 
 /* The limit that slots are a part of. */
