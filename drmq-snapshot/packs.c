@@ -13,6 +13,7 @@
 #include "batch/batch.h"
 #include "log/format.h"
 #include "log/store/store.h"
+#include "offline/pruned.h"
 
 /* A batch begins with its base offset and with the length of what follows these two fields. */
 #define BATCH_LENGTH_POS 8u
@@ -189,6 +190,8 @@ static int end_manifest(struct packs *p) {
                 return log_error_errno(
                         -EBADMSG, "%s does not list all packs of its shard", p->file->path);
 
+        if (store->pruned_index > 0)
+                log_warning("Shard %" PRIu64 " " PRUNED_WARNING, p->file->shard);
         if (store_has_evicted(store))
                 log_notice("Shard %" PRIu64 " has messages in cold storage, which are not in the "
                            "archive",

@@ -36,6 +36,7 @@
 #include "cli/interrupt.h"
 #include "io/io-posix.h"
 #include "offline/offline.h"
+#include "offline/pruned.h"
 #include "offline/store-walk.h"
 
 #define OUTPUT_BYTES ((size_t) 256 << 10)
@@ -77,6 +78,7 @@ struct log {
         char *dir;
         uint64_t stored_index; /* the store is to be read from this entry on (I3); 0: it is not */
         bool is_manifest_lost; /* and that has been reported */
+        bool is_pruned;        /* likewise */
 
         /* I4. These are loaded when they are first needed. */
         uint64_t state_version; /* unique among all logs; renewed whenever the state may change */
@@ -634,6 +636,11 @@ static void
 leave_store(struct directory *d, struct log *l, const struct store *store, uint64_t limit_index) {
         const uint64_t next_index = MIN(store->last_index, limit_index) + 1;
 
+        if (store->pruned_index > 0 && !l->is_pruned) {
+                l->is_pruned = true;
+                progress_clear(&d->progress);
+                log_warning("Shard %" PRIu64 " " PRUNED_WARNING, l->number);
+        }
         if (store->is_lost && !l->is_manifest_lost) {
                 l->is_manifest_lost = true;
                 d->n_damaged++;

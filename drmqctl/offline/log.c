@@ -26,6 +26,7 @@
 #include "offline/accept-loss.h"
 #include "offline/offline.h"
 #include "offline/overlay.h"
+#include "offline/pruned.h"
 #include "offline/recover.h"
 #include "offline/salvage.h"
 #include "offline/store-walk.h"
@@ -66,6 +67,8 @@ static unsigned warn_of_store(struct io *io, const char *dir, const struct store
 
         if (store->is_lost)
                 log_warning("%s/" STORE_MANIFEST_NAME " is missing or corrupt", dir);
+        if (store->pruned_index > 0)
+                log_warning("Shard %" PRIu64 " " PRUNED_WARNING, store->shard);
         for (size_t i = 0; i < store->n_packs; i++) {
                 const struct pack *p = store->packs[i];
                 const char *path, *what;

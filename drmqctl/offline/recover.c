@@ -18,6 +18,7 @@
 #include "drmqctl/offline/from-bucket.h"
 #include "drmqctl/view.h"
 #include "io/io-posix.h"
+#include "offline/pruned.h"
 #include "offline/recover.h"
 
 static bool arg_accept_loss, arg_has_shard;
@@ -59,34 +60,43 @@ static void on_lost(void *metadata, const struct partition *p, uint64_t first) {
                             p->next_offset - 1);
 }
 
-/* Rebuilds the shards that have no data here. Return: 0; an exit status or a negative errno, logged. */
+static void warn(const char *text) {
+        log_warning("%s", text);
+}
+
+/* Rebuilds the shards that have no data here, and completes those that are pruned.
+ * Return: 0; an exit status or a negative errno, logged. */
 static int use_bucket(struct io *io, struct recover *rec) {
         _cleanup_(from_bucket_done) struct from_bucket b = { 0 };
         size_t n;
         const struct recover_shard *shards = recover_shards(rec, &n);
         int r = from_bucket_open(&b, arg_from_bucket, io, arg_data_dir);
 
-        for (const struct recover_shard *s = shards; r >= 0 && s < shards + n; s++) {
-                _cleanup_(catalog_done) struct catalog c = { 0 };
-
-                if (may_be_in_bucket(s) && !arg_from_bucket) {
+        for (const struct recover_shard *s = shards; s < shards + n && !arg_from_bucket; s++)
+                if (may_be_in_bucket(s) || (is_asked(s) && s->has_unlisted)) {
                         log_error(
                                 "Nothing was recovered. To keep the cold messages, add --from-bucket with the cluster's cold.url. To give them up, add --from-bucket none");
                         return EXIT_USAGE;
                 }
-                r = is_asked(s) && s->last_index == 0 ? from_bucket_load(&b, s->number, &c) : 0;
-                if (r <= 0)
+
+        for (const struct recover_shard *s = shards; r >= 0 && s < shards + n; s++) {
+                _cleanup_(catalog_done) struct catalog c = { 0 };
+
+                if (!is_asked(s) || (s->last_index > 0 && !s->has_unlisted))
                         continue;
-                r = recover_rebuild(rec, &c, on_lost);
+                r = from_bucket_load(&b, s->number, &c);
+                if (r < 0 || (r == 0 && !s->has_unlisted))
+                        continue;
+                r = s->has_unlisted
+                            ? pruned_settle(io, arg_data_dir, s->number, r > 0 ? &c : nullptr, warn)
+                            : recover_rebuild(rec, &c, on_lost);
                 if (r < 0)
                         return log_error_errno(r, "Cannot write to %s: %m", arg_data_dir);
-                log_notice("Shard %" PRIu64 " continues from its state in the bucket", s->number);
+                if (!s->has_unlisted)
+                        log_notice("Shard %" PRIu64 " continues from its state in the bucket",
+                                   s->number);
         }
         return MIN(r, 0);
-}
-
-static void warn(const char *text) {
-        log_warning("%s", text);
 }
 
 static bool has_seed(const struct recover_shard *shards, size_t n, uint64_t child) {

@@ -70,6 +70,13 @@ int catalog_prune(struct catalog *c, const struct catalog_version *current, bool
  * the catalogs of the shard's children.
  * Return: 0; IO_BUCKET_FAILED; -ENOMEM. */
 int catalog_resolve(struct catalog *c, const struct state *s, struct byte_writer *w);
+/* Writes the operations that list the catalog's objects for some ranges of offsets, for which @s has none. Each range has
+ * its partition, its offsets and its last append time. Return: 0; -ENOMEM. */
+int catalog_link_ranges(const struct catalog *c,
+                        const struct state *s,
+                        const struct cold_extent *ranges,
+                        size_t n,
+                        struct byte_writer *w);
 /* Whether the catalog is a later state of the same history as @s, as far as their contents show.
  * Return: 1; 0; IO_BUCKET_FAILED; -ENOMEM. */
 int catalog_continues(struct catalog *c, const struct state *s);

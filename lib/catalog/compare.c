@@ -204,17 +204,46 @@ resolve_in(struct catalog *c, const struct state *s, uint64_t shard, struct cold
         return r;
 }
 
+static int write_links(const struct cold *links, struct byte_writer *w) {
+        MAP_FOREACH(&links->objects, n)
+                cold_write_link(w, CONTAINER_OF(n, struct cold_object, by_id));
+        return byte_writer_result(w);
+}
+
 int catalog_resolve(struct catalog *c, const struct state *s, struct byte_writer *w) {
         _cleanup_(cold_done) struct cold links = { 0 };
         int r;
 
         cold_init(&links);
         r = resolve_in(c, s, c->shard, &links);
-        if (r < 0)
-                return r;
-        MAP_FOREACH(&links.objects, n)
-                cold_write_link(w, CONTAINER_OF(n, struct cold_object, by_id));
-        return byte_writer_result(w);
+        return r < 0 ? r : write_links(&links, w);
+}
+
+int catalog_link_ranges(const struct catalog *c,
+                        const struct state *s,
+                        const struct cold_extent *ranges,
+                        size_t n,
+                        struct byte_writer *w) {
+        _cleanup_(cold_done) struct cold links = {};
+
+        cold_init(&links);
+        for (const struct cold_extent *own = ranges; own < ranges + n; own++) {
+                const struct partition *p = state_partition(c->state, own->partition_id);
+
+                if (!p)
+                        continue;
+                for (size_t i = cold_extent_index(p, own->first_offset);
+                     i < p->cold.n_extents && p->cold.extents[i]->first_offset < own->next_offset;
+                     i++) {
+                        const struct cold_extent *theirs = p->cold.extents[i];
+                        struct cold_object *link = link_of(&links, s, theirs->object);
+
+                        if (!link)
+                                return -ENOMEM;
+                        widen(link, theirs, own, MAX(theirs->first_offset, own->first_offset));
+                }
+        }
+        return write_links(&links, w);
 }
 
 /* ---- Histories ---- */

@@ -4,9 +4,9 @@
 #include <stdio.h>
 
 #include "base/alloc.h"
-#include "log/segments/appender.h"
 #include "log/store/child.h"
 #include "offline/placing.h"
+#include "offline/pruned.h"
 #include "offline/recover.h"
 #include "offline/walk.h"
 
@@ -121,17 +121,7 @@ static int make_child(struct placing *p, struct datadir *datadir, const struct s
 /* ---- The directory ---- */
 
 static int append(const struct placing *p, uint64_t shard, const struct byte_writer *w) {
-        _cleanup_(mem_freep) char *dir = datadir_path_of_shard(p->path, shard);
-        _cleanup_(appender_done) struct appender a = {};
-        struct entry e = { .kind = ENTRY_ADMIN, .body = w->data, .body_bytes = (uint32_t) w->size };
-        const int r = dir ? appender_open(p->io, dir, shard, &a, &e.append_time_ms) : -ENOMEM;
-
-        if (r < 0)
-                return r;
-        e.index = a.durable_index + 1;
-        e.term = a.durable_term + 1;
-        e.append_time_ms = MAX(e.append_time_ms, p->states[shard]->time_ms);
-        return appender_write(&a, &e);
+        return recover_append(p->io, p->path, shard, p->states[shard]->time_ms, w);
 }
 
 int placing_settle_directory(struct io *io,
@@ -143,6 +133,8 @@ int placing_settle_directory(struct io *io,
         struct placing p = { .warn = warn, .log = append, .io = io, .path = path };
         int r = *n_shards > 0 && shards[0] == 0 ? 0 : -ENOENT;
 
+        for (size_t i = 1; r >= 0 && i < *n_shards; i++)
+                r = pruned_settle(io, path, shards[i], /* catalog= */ nullptr, warn);
         for (size_t i = 0; r >= 0 && i < *n_shards; i++)
                 r = shards[i] > SHARD_NUMBER_MAX
                             ? -EBADMSG

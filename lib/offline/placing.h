@@ -32,7 +32,8 @@ int placing_settle(struct placing *p);
 const struct seed *placing_needed_seed(const struct placing *p, uint64_t parent);
 
 /* Changes the directory @path, whose lock the caller holds. @datadir: the same, or NULL if it is not a node's yet.
- * @shards: those that it has, ascending; the children that are made are inserted. Return: 0; a negative errno. */
+ * @shards: those that it has, ascending; the children that are made are inserted. It first settles pruned replicas
+ * (pruned.h). Return: 0; a negative errno. */
 int placing_settle_directory(struct io *io,
                              const char *path,
                              struct datadir *datadir,

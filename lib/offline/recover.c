@@ -15,6 +15,7 @@
 #include "log/store/store.h"
 #include "offline/accept-loss.h"
 #include "offline/placing.h"
+#include "offline/pruned.h"
 #include "offline/rebuild.h"
 #include "offline/walk.h"
 #include "raft/membership.h"
@@ -141,6 +142,7 @@ static bool has_lost(const struct cluster *c, const struct raft_membership *m) {
 static int count_voters(struct recover *r, struct recover_shard *s, char **reterr_what) {
         _cleanup_(mem_freep) char *dir = datadir_shard_path(r->dir, s->number);
         _cleanup_(state_freep) struct state *state = NULL;
+        _cleanup_(store_unrefp) struct store *store = nullptr;
         struct raft_membership m = {};
         int k;
 
@@ -161,6 +163,8 @@ static int count_voters(struct recover *r, struct recover_shard *s, char **reter
                     m.members[0].node_id == datadir_identity(r->dir)->node_id &&
                     m.members[0].incarnation == identity_incarnation(datadir_identity(r->dir));
         s->seeded_child = state->moved.seed ? state->moved.seed->child : 0;
+        s->has_unlisted = store_open_manifest(r->io, dir, s->number, &store) >= 0 &&
+                          store->pruned_index > 0 && pruned_has_unlisted(store, state);
         if (s->number == 0) /* the first */
                 r->metadata = TAKE_PTR(state);
         s->has_lost = r->metadata && has_lost(&r->metadata->cluster, &m);
@@ -380,7 +384,7 @@ static int append(struct appender *a,
                   enum entry_kind kind,
                   uint64_t term,
                   int64_t time_ms,
-                  struct byte_writer *body) {
+                  const struct byte_writer *body) {
         int r = byte_writer_result(body);
 
         if (r < 0)
@@ -394,6 +398,19 @@ static int append(struct appender *a,
                                       .body = body->data,
                                       .body_bytes = (uint32_t) body->size,
                               });
+}
+
+int recover_append(struct io *io,
+                   const char *path,
+                   uint64_t number,
+                   int64_t time_ms,
+                   const struct byte_writer *w) {
+        _cleanup_(mem_freep) char *dir = datadir_path_of_shard(path, number);
+        _cleanup_(appender_done) struct appender a = {};
+        int64_t last_ms = 0;
+        const int r = dir ? appender_open(io, dir, number, &a, &last_ms) : -ENOMEM;
+
+        return r < 0 ? r : append(&a, ENTRY_ADMIN, a.durable_term + 1, MAX(last_ms, time_ms), w);
 }
 
 /* What the others may have of what it acknowledged: it is alone now, and would wait for them. */
@@ -603,7 +620,10 @@ int recover_run_shard(struct recover *r, uint64_t number, uint64_t others_term) 
         dir = datadir_shard_path(r->dir, number);
         if (!dir)
                 return -ENOMEM;
-        k = forget_floor(r->io, dir); /* first: behind the other it would be taken for done */
+        k = pruned_settle(r->io, r->path, number, /* catalog= */ nullptr, /* warn= */ nullptr);
+        if (k >= 0)
+                k = forget_floor(r->io,
+                                 dir); /* first: behind the other it would be taken for done */
         return k < 0 ? k
                      : append_to(r->io,
                                  r->path,

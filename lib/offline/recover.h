@@ -37,6 +37,7 @@ struct recover_shard {
                 n_partitions; /* of topics that are known; of one that is not here, that begin anew */
         uint64_t seeded_child; /* the shard that can be made from this one (placing.h); 0: none */
         bool may_be_cold;      /* one of those topics is tiered, or has been */
+        bool has_unlisted;     /* it is pruned, and pruned_has_unlisted() */
 };
 
 struct recover;
@@ -93,6 +94,12 @@ int recover_run(struct recover *r, void (*warn)(const char *text), struct node_i
  * term above @others_term. Return: 0; as recover_run(). */
 int recover_run_shard(struct recover *r, uint64_t number, uint64_t others_term);
 
+/* Appends administrative operations to a shard's log, in a new term, and not before @time_ms. Return: as recover_run(). */
+int recover_append(struct io *io,
+                   const char *path,
+                   uint64_t number,
+                   int64_t time_ms,
+                   const struct byte_writer *w);
 /* Loads the state at the end of a shard's log. Return: 0; -EBADMSG entries are missing; -ENOMEM, …. */
 struct state;
 int recover_load_state(struct io *io, const char *path, uint64_t number, struct state **ret);

@@ -13,8 +13,9 @@ setup() {
         mkdir -p "$cluster/3/data"
         mount -t tmpfs -o size=48M,mode=700 none "$cluster/3/data" || skip "cannot mount a tmpfs"
         head -c 1500000 /dev/urandom | base64 -w 1000 >"$cluster/lines"
+        mkdir "$cluster/bucket"
         cluster_start 3 --set log.segment_size=1M --set log.checkpoint_size=2M --set log.reserve=2M --set log.lag_bytes=4M \
-                --set log.clean_within=4s
+                --set log.clean_within=4s --set cold.url="file://$cluster/bucket"
 }
 teardown() {
         [ -n "${cluster:-}" ] || return 0
@@ -51,4 +52,61 @@ lacks_space() {
         drmq-send events last
         cluster_wait_healthy 60
         cluster_sum events
+}
+
+is_pruned() { [ "$(od -An -tu4 -j8 -N4 "$cluster/3/data/shard-1/manifest")" -eq 4 ]; }
+has_freed() { is_pruned && ! grep -rq 'tiered-1-\|moved-1-' "$cluster/3/data"; }
+has_split() { [ "$(drmqctl topics describe moved --json | jq '[.. | .shard? // empty][0]')" -eq 2 ]; }
+is_evicted() { ! grep -rq tiered-1- "$cluster"/[12]/data; }
+lines() { seq -f "$1-%.0f-$(printf %01000d 0)" "$2" "$3"; } # TOPIC FIRST LAST
+
+@test "a replica that has freed evicted and moved messages is recovered, with the bucket or with a report of the loss" {
+        local url=file://$cluster/bucket data=$cluster/3/data archive=$cluster/copy.tar.zst name node
+
+        drmqctl topics create kept moved events --partitions 1
+        drmqctl topics create tiered --partitions 1 --local-retention 1d
+        for name in tiered moved; do lines "$name" 1 2000 | drmq-send "$name" --compress none; done
+        drmq-send kept kept-message
+        cluster_wait_healthy
+        cluster_kill 3 TERM
+        fallocate -l $(($(df -B1 --output=avail "$data" | tail -n 1) - 4000000)) "$data/ballast"
+
+        send 12
+        lines moved 2001 14000 | drmq-send moved --compress none
+        lines tiered 2001 2100 | drmq-send tiered --compress none
+        drmqctl cold flush
+        cluster_until 60 is_evicted
+        drmqctl shards split 1 moved
+        cluster_until 60 has_split
+        cluster_node_start 3
+        cluster_until 60 has_freed
+        for node in 3 2 1; do cluster_kill "$node"; done
+        rm "$data/ballast"
+
+        # The exit status is 7 because the archive lacks the new shard.
+        run -7 drmq-snapshot create --dir "$data" --to "$archive"
+        run -7 drmq-snapshot restore "$archive" --data-dir "$cluster/restored"
+        [[ $output == *'Shard 1 was catching up on a full disk'* && $output == *'tiered/0: offsets 0 to '*'only in cold storage'* ]]
+
+        run -1 drmq-recv --dir "$data" tiered -e
+        [[ $output == *'in cold storage, which --dir cannot read'* && $output == *'Shard 1 was catching up on a full disk'* ]]
+        run -2 drmqctl node recover --data-dir "$data" --accept-loss
+        [[ $output == *'Shard 1 was catching up on a full disk'* && $output == *'add --from-bucket'* ]]
+        is_pruned
+
+        run -0 drmqctl node recover --data-dir "$data" --accept-loss --from-bucket "$url"
+        [[ $output != *'only in cold storage'* ]]
+        run ! is_pruned
+        cluster_node_start 3
+        DRMQ_BROKERS=$(cluster_address 3)
+        all_of tiered | cmp - <(lines tiered 1 2000)
+        [ "$(all_of kept)" = kept-message ]
+        drmq-send moved next
+        [ "$(all_of moved | tail -n 1)" = next ]
+        drmqctl cold takeover "$(sed -n 's/^cluster //p' "$data/origin")" --force --yes
+        lines tiered 2001 2010 | drmq-send tiered
+        cluster_until 30 drmqctl cold flush --wait
+        all_of tiered | cmp - <(lines tiered 1 2010)
+        cluster_kill 3 TERM
+        run -7 drmqctl log verify "$data" # it cannot read the bucket
 }

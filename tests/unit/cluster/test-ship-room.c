@@ -170,6 +170,34 @@ TEST(a_catch_up_ends_while_the_leader_writes_and_purges, .timeout_sec = 120) {
         end_caught_up(&x);
 }
 
+static bool is_unpruned(const struct scene *x) {
+        return replica(x->small) && shard_log_store(replica(x->small)->log)->pruned_index == 0;
+}
+
+/* R5. The replica is given a purge that only the leader's memory had, and then that leader fails. */
+TEST(a_replica_that_has_carried_out_a_lost_purge_is_replaced, .timeout_sec = 120) {
+        for (unsigned restarts = 0; restarts < 2; restarts++) {
+                _cleanup_(store_rules_done) struct store_rules rules = {};
+                const struct state *state;
+                struct scene x;
+
+                begin(&x, 5, 0);
+                produce(&x, 6);
+                purge_but(&x, 5);
+                cluster_fixture_run(&x.f, 10 * USEC_PER_SEC);
+                state = replica(x.small)->state;
+                ASSERT_OK(store_rules_add_partition(&rules, x.id, x.next_offset));
+                ASSERT_OK(store_rules_add_range(&rules, 0, x.next_offset));
+                cleaner_prune(replica(x.small)->cleaner, &rules, state->index + 1, state->term);
+                ASSERT_TRUE(comes_to(&x, is_pruned));
+                if (restarts)
+                        sim_server_end(x.small, /* power_cut= */ true, 10 * USEC_PER_SEC);
+                sim_server_end(leader(&x, SHARD_FIRST), /* power_cut= */ true, USEC_PER_SEC);
+                ASSERT_TRUE(comes_to(&x, is_unpruned));
+                end_caught_up(&x);
+        }
+}
+
 TEST(nothing_is_pruned_during_an_upgrade, .timeout_sec = 120) {
         struct scene x;
 

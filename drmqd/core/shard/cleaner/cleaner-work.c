@@ -226,8 +226,9 @@ static int adopt_commit(struct cleaner_task *t, struct store *next) {
         struct cleaner *c = cleaner_of_work(t);
         size_t n = 0;
 
+        /* The state of a pruned replica still has the partitions that its leader has dropped. */
         for (size_t i = 0; i < next->n_partitions; i++)
-                if (store_rule(&c->rules, next->partitions[i].id))
+                if (next->pruned_index > 0 || store_rule(&c->rules, next->partitions[i].id))
                         next->partitions[n++] = next->partitions[i];
         next->n_partitions = n;
 

@@ -281,7 +281,7 @@ static void look(struct cleaner *c) {
                 c->status.is_cleaning = false;
         else if (cleaner_is_blocked(s) || !retire_replaced(c)) {
                 if (c->status.is_cleaning) {
-                        cleaner_note_failure(c, -EBADMSG);
+                        cleaner_note_failure(c, shard_is_pruned(s) ? -EAGAIN : -EBADMSG);
                         c->status.is_cleaning = false;
                 }
                 cleaner_wake(c, usec_add(now, BLOCKED_USEC));
