@@ -69,7 +69,8 @@ upgrade_python_programs() {
         outdated "$tests/test_signatures.py" an_enum_that_arrives_as_a_plain_value_gets_one_warning
         outdated "$tests/test_tasks.py" a_scheduled_run_succeeds_although_its_result_is_not_json \
                 another_user_declares_a_schedule_that_differs_only_in_its_result a_result_that_cannot_be_stored_fails_only_a_job_that_asks_for_it
-        outdated tests/clients/workers/test_variants.py ids_that_several_tasks_share_get_one_warning a_cpu_quota_below_the_default_gets_a_warning
+        outdated tests/clients/workers/test_variants.py ids_that_several_tasks_share_get_one_warning a_cpu_quota_below_the_default_gets_a_warning \
+                the_schedule_of_another_app_gets_one_warning on_dead_runs_without_what_cannot_be_passed_on
 }
 
 outdated() { # FILE CASE...

@@ -20,7 +20,7 @@ import {
   newSchedules,
 } from "./jobs/schedules.js";
 import { type Headers, traced } from "./jobs/trace.js";
-import { type DeadCallback, OnDead } from "./worker/dead.js";
+import { type DeadCallback, OnDead, completeCallback } from "./worker/dead.js";
 import { workHere } from "./worker/local.js";
 import type { Manifest } from "./worker/pipe.js";
 import type { Source, WorkerOptions } from "./worker/worker.js";
@@ -334,7 +334,6 @@ export class App {
       schedules: this.#schedules,
       sources: [...attempts].map(([name, attempts]) => ({
         name,
-        app: this.#schedules.app,
         path: this.#client.queuePath(name),
         attempts,
         taskAttempts: fewest(name),
@@ -377,34 +376,37 @@ export class App {
   };
 
   async #perform(job: RunningJob): Promise<Outcome> {
-    if (lacksSchedule(this.#schedules, job)) return declineScheduled(this.#client, job);
+    if (lacksSchedule(this.#schedules, job)) return declineScheduled(this.#schedules, this.#client, job);
     const complaints: string[] = [];
     const runAfter = async (error: unknown) => {
       for (const hook of this.#after) {
         await Promise.try(hook, job, error).catch((cause: unknown) => complaints.push(inspect(cause)));
       }
     };
+    const start = (call: () => unknown) => {
+      const withHooks = async () => {
+        let error: unknown;
+        try {
+          for (const hook of this.#before) await hook(job);
+          return await (this.#around.length > 0 ? runAround(this.#around, job, call) : call());
+        } catch (thrown) {
+          throw (error = thrown);
+        } finally {
+          if (this.#after.length > 0) await inOwnScope(() => runAfter(error));
+        }
+      };
+      // Unless it shares the scope of a hook, a handler can set a store for later jobs.
+      return traced(
+        job.task,
+        job.queue,
+        job,
+        this.#before.length + this.#around.length > 0 ? () => inOwnScope(withHooks) : withHooks,
+      );
+    };
     const outcome = await job.run(
       () => {
         const call = this.#prepare(job);
-        const withHooks = async () => {
-          let error: unknown;
-          try {
-            for (const hook of this.#before) await hook(job);
-            return await (this.#around.length > 0 ? runAround(this.#around, job, call) : call());
-          } catch (thrown) {
-            throw (error = thrown);
-          } finally {
-            if (this.#after.length > 0) await inOwnScope(() => runAfter(error));
-          }
-        };
-        // Unless it shares the scope of a hook, a handler can set a store for later jobs.
-        return traced(
-          job.task,
-          job.queue,
-          job,
-          this.#before.length + this.#around.length > 0 ? () => inOwnScope(withHooks) : withHooks,
-        );
+        return completeCallback(this.#client, job)?.then(() => start(this.#prepare(job, job.data))) ?? start(call);
       },
       (value) => this.#codec.encode(value),
     );
@@ -415,9 +417,9 @@ export class App {
   }
 
   /** Finds the job's task, and returns the call of its handler. */
-  #prepare(job: RunningJob): () => unknown {
+  #prepare(job: RunningJob, data?: unknown): () => unknown {
     job.policy = DEFAULT_POLICY;
-    const { task: name, args = [], kwargs = {}, omitted } = (job.parse().data ?? {}) as Record<string, unknown>;
+    const { task: name, args = [], kwargs = {}, omitted } = (data ?? job.parse().data ?? {}) as Record<string, unknown>;
     if (
       typeof name !== "string" ||
       !Array.isArray(args) ||

@@ -142,10 +142,12 @@ export class Task<Args extends unknown[], Result> {
       const ids = await traced(this.name, this.queue, undefined, async () =>
         insertRows(connection, outbox, this.queue, messages(), untilFinished),
       );
-      // With an ordinary id, the row is a duplicate of any job that is found, so it need not be readable.
-      const isWaiting = (id: string) =>
-        hasRow(outbox, id).catch((error: unknown) => (untilFinished || replace ? Promise.reject(error) : false));
-      const rowOf = (id: string) => ({ isWaiting: this.#id === undefined ? undefined : () => isWaiting(id) });
+      // Unless the job that is found has freed its id, the row is its duplicate, so it need not be readable.
+      const isWaiting = (id: string) => (state: string) =>
+        hasRow(outbox, id).catch((error: unknown) =>
+          untilFinished || replace || ["cancelled", "expired"].includes(state) ? Promise.reject(error) : false,
+        );
+      const rowOf = (id: string) => ({ isWaiting: this.#id === undefined ? undefined : isWaiting(id) });
       return ids.map((id) =>
         sentJob(
           client,

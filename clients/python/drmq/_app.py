@@ -428,8 +428,9 @@ class App:
 
     def _prepare(self, name: str, job: Job) -> Task[..., Any]:
         """A hook may load the task. If it fails for an unknown task, a newer worker may still run the job."""
-        if self._before_job and name in self.tasks:
+        if name in self.tasks:
             job._policy = self.tasks[name]._policy
+        self._on_dead.complete(job)
         try:
             for before in self._before_job:
                 event_loop.finish(before(job), job)

@@ -6,13 +6,16 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import quote
 
+from ._base.codec import TAG
+from ._base.errors import Error, GatewayError
 from ._base.reason import describe
 from ._base.values import encode, id_as_sent
 from ._batch import STARTER
-from ._jobs.job import REASON_BYTES_MAX, Job
+from ._jobs.job import REASON_BYTES_MAX, Job, TaskJob
 from ._jobs.messages import Capturing, NewJob, message_of
-from ._worker.letters import DEAD_TYPE, Callbacks, Message, callback_for
+from ._worker.letters import DEAD_TYPE, Callbacks, Message, callback_for, digest, inherited
 lazy from ._app import App
 lazy from ._task import Task
 
@@ -20,8 +23,6 @@ lazy from ._task import Task
 @dataclass(frozen=True)
 class DeadJob:
     """The argument of an on_dead callback. Arguments that cannot be decoded appear as the JSON that was sent.
-
-    `args` and `kwargs` are empty if the job is too large to be passed on, which takes at least a megabyte.
 
     Attributes:
         task: The name of the task that has failed.
@@ -88,6 +89,29 @@ class OnDead:
             return []
         facts = {"origin": job._message, "error": describe(error, REASON_BYTES_MAX), "attempts": job.attempt}
         return [callback_for(template, job.queue, job._message | facts)]
+
+    def complete(self, job: Job) -> None:
+        """If the job is a callback that names its dead letter, this takes the arguments and headers from the letter."""
+        args = job.data.get("args")
+        if not args or not isinstance(first := args[0], dict) or first.get(TAG) != DEAD_TYPE:
+            return
+        if not (place := (dead := first["value"]).get("letter")):
+            return
+        problem = f"on_dead cannot read job {dead['id']} of queue {dead['queue']} from its dead letter"
+        path = f"/topics/{quote(place['topic'], safe='')}/partitions/{place['partition']:d}/consume"
+        try:
+            found = self._app.queue(job.queue)._request("GET", f"{path}?offset={place['offset']:d}&limit=1")["messages"]
+        except GatewayError as error:
+            if error.retriable:
+                raise
+            if error.status in (401, 403):
+                raise Error(f"{problem}. Its worker needs read on that queue and its group: {error}") from None
+            found = []
+        # A topic that was purged uses its offsets again.
+        if not found or found[0]["offset"] != place["offset"] or digest(found[0]["value"] or "") != place["sha256"]:
+            raise Error(f"{problem}, which has been deleted. Keep the letter of a large job until its callback has run")
+        dead["job"] = found[0]["value"]
+        job.headers |= inherited(TaskJob(job.queue, found[0] | {"delivery": 0, "attempt": 0})) | job.headers
 
     def _pack(self, dead: DeadJob) -> object:
         if task := self._app.tasks.get(dead.task):

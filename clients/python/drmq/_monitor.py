@@ -9,7 +9,6 @@ from typing import Any
 from urllib.parse import quote
 
 from ._base.errors import Error, GatewayError
-from ._base.log import log
 from ._base.values import id_as_sent
 lazy from ._queue import Queue
 
@@ -18,7 +17,7 @@ PAGE_MAX = 1000
 
 @dataclass(frozen=True)
 class QueueCounts:
-    """The number of jobs in each state. Until a queue has had a worker, its delayed jobs can count as ready.
+    """The number of jobs in each state. Delayed jobs can count as ready until a worker has joined their partition.
 
     Attributes:
         ready: Jobs that are due and wait for a worker.
@@ -74,18 +73,46 @@ def letters(queue: Queue, query: str) -> dict[str, Any]:
     return get(queue, f"/consumer-groups/{quote(queue.group, safe='')}{queue._path}/dead-letters?{query}")
 
 
-def counts(queue: Queue) -> QueueCounts:
-    dead = letters(queue, "limit=1").get("total", 0)  # this fails if the user may not see the group
+def unavailable(queue: Queue) -> GatewayError:
+    return GatewayError(f"Cannot count the jobs of queue {queue.name}, because a shard is unavailable", 503)
+
+
+def group_row(queue: Queue) -> dict[str, Any] | None:
+    """The group's sums for the queue. They have a "warning" if they omit partitions that no worker has joined."""
     reply = queue._request("GET", "/consumer-groups")
     own = queue.group, queue.name, "queue"
     row = next((row for row in reply["groups"] if (row["group"], row["topic"], row["kind"]) == own), None)
     if not row and not reply["unavailable_shards"]:
-        return QueueCounts(get(queue, f"{queue._path}/usage").get("live_messages", 0), dead=dead)
+        return None
     if not row or any(row.get(name) is None for name in ("due", "delayed", "leased", "retrying")):
-        raise GatewayError(f"Cannot count the jobs of queue {queue.name}, because a shard is unavailable", 503)
-    if "warning" in row:
-        log.warning("The counts of queue %s are incomplete: %s", queue.name, row["warning"])
-    return QueueCounts(row["due"], row["delayed"] - row["retrying"], row["leased"], row["retrying"], dead)
+        raise unavailable(queue)
+    return dict(row)
+
+
+def joined_partitions(queue: Queue) -> set[int]:
+    partitions = get(queue, f"/consumer-groups/{quote(queue.group, safe='')}").get("partitions", [])
+    return {one["partition"] for one in partitions if (one["topic"], one["kind"]) == (queue.name, "queue")}
+
+
+def jobs_outside(queue: Queue, joined: set[int]) -> int:
+    partitions = get(queue, f"{queue._path}/usage").get("partitions", [])
+    numbers = [one["live_messages"] for one in partitions if one["partition"] not in joined]
+    if None in numbers:
+        raise unavailable(queue)
+    return sum(numbers)
+
+
+def counts(queue: Queue) -> QueueCounts:
+    dead = letters(queue, "limit=1").get("total", 0)  # this fails if the user may not see the group
+    joined, unjoined = None, 0
+    while (row := group_row(queue)) and "warning" in row:
+        before, joined = joined, joined_partitions(queue)
+        if joined == before:  # so the row has the sums of exactly these partitions
+            unjoined = jobs_outside(queue, joined)
+            break
+    if not row:
+        return QueueCounts(jobs_outside(queue, set()), dead=dead)
+    return QueueCounts(row["due"] + unjoined, row["delayed"] - row["retrying"], row["leased"], row["retrying"], dead)
 
 
 def failed_job(queue: Queue, letter: dict[str, Any]) -> FailedJob:

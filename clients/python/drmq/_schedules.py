@@ -19,7 +19,6 @@ from ._worker.source import Source
 
 APP_HEADER = "x-drmq-app"
 NAME_MAX = 249
-OTHER_APPS_MAX = 100
 CHECK_SECONDS = 60.0  # a gateway can hide a short outage of its brokers
 PRUNE = "run the worker's command with --prune-schedules"
 
@@ -77,14 +76,21 @@ class Schedules:
         self._wanted[name] = queue, options | job | {"priority": int(options["priority"] or 0)}
 
     def check_job(self, job: Job, queue_of: Callable[[str], Queue]) -> None:
-        """Declines a job of one of the app's schedules that this code lacks, because newer code may have it.
+        """Declines a job of another app's schedule, or of one that this code lacks, because newer code may have it.
 
-        If the cluster no longer has the schedule either, no worker would ever run the job, so it is cancelled.
+        If the cluster no longer has this app's schedule either, no worker would ever run the job, so it is cancelled.
         """
-        if APP_HEADER not in (job._message["headers"] or ()) or job.headers.get(APP_HEADER) != self.app:
+        if APP_HEADER not in (job._message["headers"] or ()):
             return
-        name = job.headers.get(SCHEDULE_HEADER) or ""
-        if not name.startswith(f"{self.app}.") or name in self._wanted or name in map(self._copy_of, self._wanted):
+        owner, name = job.headers.get(APP_HEADER), job.headers.get(SCHEDULE_HEADER, "")
+        if not owner or not name.startswith(f"{owner}."):
+            return
+        if owner != self.app:
+            raise UnknownTask(
+                f"Schedule {name[:NAME_MAX]} belongs to another app. Give each app its own queue. If this app was "
+                "renamed, delete that schedule and cancel its jobs"
+            )
+        if name in self._wanted or name in map(self._copy_of, self._wanted):
             return
         try:
             if is_gone := is_removed(queue := queue_of(job.queue), name):
@@ -95,23 +101,6 @@ class Schedules:
         if is_gone:
             raise CancelledJob(f"schedule {name} has been removed")
         raise UnknownTask(f"This worker has no schedule {name}. If it was deleted from the code, {PRUNE}")
-
-    def check_owners(self, jobs: list[Job], known: set[str]) -> None:
-        """Warns once for each other app whose scheduled jobs are among those that a worker has received."""
-        for job in jobs:
-            if APP_HEADER not in (job._message["headers"] or ()) or SCHEDULE_HEADER not in job.headers:
-                continue
-            if (owner := job.headers.get(APP_HEADER, self.app)) != self.app and owner and owner[:64] not in known:
-                if len(known) == OTHER_APPS_MAX:
-                    return
-                known.add(owner[:64])
-                log.warning(
-                    "Job %s is from a schedule of app %r, but this worker runs %s. Give each app its own queue with "
-                    "App(queue=NAME)",
-                    job,
-                    owner[:64],
-                    f"app {self.app!r}" if self.app else "an app without a name",
-                )
 
     def maintain(self, source: Source, stopping: threading.Event, had_outage: threading.Event) -> None:
         """Declares a worker's schedules, and looks for them after each outage, in which a cluster may lose its data.
@@ -214,7 +203,7 @@ class Schedules:
         has_copy = is_moved or copy in stored
 
         def put(target: str) -> None:
-            queue.schedule(target, **options)
+            Queue.schedule(queue, target, **options)  # not that of Django, which follows a transaction
             if has_copy and "paused" in (old["state"], stored.get(copy, old)["state"]):
                 queue._request("POST", f"/schedules/{target}/pause")
 

@@ -23,7 +23,7 @@ from typing import Any
 
 from . import _app
 from ._base import threads
-from ._base.errors import GatewayError, JobNotFound, NoResult, Snooze, sole_error
+from ._base.errors import Error, GatewayError, JobNotFound, NoResult, Snooze, sole_error
 from ._base.log import log
 from ._base.values import decode_result, decode_text, encode, limits_of
 from ._batch import STARTER
@@ -126,6 +126,13 @@ def snapshot(job: NewJob) -> NewJob:
     return replace(job, id=id, data=json.loads(value), headers=dict(job.headers or {}))
 
 
+def is_manual(connection: Any) -> bool:
+    """Whether autocommit is off, also around an atomic block. Unlike get_autocommit(), it does not connect."""
+    if connection.in_atomic_block:
+        return not connection.commit_on_exit
+    return not (connection.settings_dict["AUTOCOMMIT"] if connection.connection is None else connection.autocommit)
+
+
 def no_row() -> bool:
     return False
 
@@ -211,8 +218,19 @@ class DjangoApp(_app.App):
     def _default_connection(self) -> Any:
         return db.connections[self._backend._database] if self._outbox else None
 
+    def _check_autocommit(self) -> None:
+        """Django does not report the commit of a manual transaction, so nothing can wait for it."""
+        if is_manual(db.connections[alias := self._backend._database]):
+            outbox = "" if self._outbox else ', or set the option "outbox": True'
+            raise Error(
+                f"Cannot follow a manual transaction, because autocommit is off for the database {alias!r}. Use "
+                f"transaction.atomic() with autocommit on{outbox}. To send despite a rollback, use a task of "
+                "drmq.django.app() with options(connection=False), or a drmq.Queue"
+            )
+
     def _waits_for_commit(self) -> bool:
         """Django's TestCase wraps each test in a block that never commits."""
+        self._check_autocommit()
         blocks = db.connections[self._backend._database].atomic_blocks
         return not Capturing.gateway and any(not getattr(block, "_from_testcase", False) for block in blocks)
 
@@ -245,9 +263,13 @@ class DjangoApp(_app.App):
 
     async def _needs_orm(self, send: Callable[[], object]) -> bool:
         """Other sends leave the ORM's thread free during an outage."""
-        is_atomic = sync_to_async(lambda: db.connections[self._backend._database].in_atomic_block)
+
+        def has_transaction() -> bool:
+            connection = db.connections[self._backend._database]
+            return bool(connection.in_atomic_block or is_manual(connection))
+
         try:
-            return bool(self._outbox or await is_atomic())
+            return bool(self._outbox or await sync_to_async(has_transaction)())
         except asyncio.CancelledError:  # a view has returned, for example. Like any send, it makes its first attempt
             with contextlib.suppress(GatewayError):
                 await sync_to_async(threads.without_retries)(send)
@@ -392,6 +414,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             assign(result, enqueued_at=timezone.now())
             statements = self._sender(task, result.id, result.enqueued_at)._rows([data], result.id)[1]
             sending.insert(connection, task.queue_name, statements)
+        else:
+            self.app._check_autocommit()
 
         def finish() -> None:
             if not uses_outbox:

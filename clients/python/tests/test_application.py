@@ -16,7 +16,9 @@ from support import WAIT
 app, logger = drmq.App("shop"), logging.getLogger("shop")
 if os.environ.get("HOOK"):
     logger.addHandler(logging.StreamHandler())
-    importlib.import_module("django.conf").settings.configure()
+    logging.getLogger("library").addHandler(logging.NullHandler())
+    importlib.import_module("django.conf").settings.configure(DEBUG=True)
+    importlib.import_module("django").setup()  # the logger "django" gets a handler
     importlib.import_module("django.db")
     caches = importlib.import_module("django.core.cache").caches
     used: list[object] = []
@@ -32,6 +34,9 @@ if os.environ.get("HOOK"):
 def look() -> int:
     logger.warning("a line of the app")
     logger.info("below the app's level")
+    logging.info("a line of the root logger")
+    logging.getLogger("library.part").info("a line of a library")
+    logging.getLogger("django.tasks").info("a line of Django")
     return len(set(map(id, used)))
 
 
@@ -46,7 +51,8 @@ def test_loggers_and_caches(start: Any, monkeypatch: pytest.MonkeyPatch, hook: s
     start("-m", "drmq", __name__, "--processes=1", f"--concurrency={concurrency}")
     assert max(look.send().result(WAIT) for _ in range(4)) in range(1, concurrency + 1)
     log = Path("log").read_text()
-    assert log.count("a line of the app") == 4 and "below" not in log
+    assert [log.count(f"a line of {one}") for one in ("the app", "the root", "a library", "Django")] == [4] * 4
+    assert "below" not in log
     with pytest.raises(drmq.JobFailed, match="A job cannot wait"):
         wait.send().result(WAIT)
     assert Path("log").read_text().count("and becomes a dead letter") == 1

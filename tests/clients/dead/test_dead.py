@@ -321,6 +321,36 @@ def test_a_callback_that_is_too_large_is_kept(site):
     assert [call["id"] for call in site.calls(1)] == [job.id]
 
 
+@both
+def test_a_callback_reads_a_large_job_from_its_letter_or_fails(site, library):
+    def fail():
+        until(lambda: site.node.queue("alerts").counts() == drmq.QueueCounts())
+        job = site.send("export", "reject", large)
+        until(lambda: site.node.queue("alerts").counts().ready == 1)
+        return job
+
+    def run_callbacks():
+        worker = site.start(library, "--queues=alerts", MARK_QUEUE="alerts")
+        until(lambda: calls() or "has been deleted" in log())
+        worker.terminate()
+        worker.wait(60)
+
+    large = '"' * 1_100_000  # escaping doubles it twice
+    site.ctl("topics create alerts --partitions 1 --cleanup acked")
+    site.ctl("acl allow shop read,write --topic alerts")
+    site.start(library, MARK_QUEUE="alerts")
+    job = fail()
+    site.ctl(f"dlq delete workers jobs {job.id}")  # the topic still has the letter
+    run_callbacks()
+    assert [call["args"] for call in calls()] == [["reject", large]]
+
+    Path("calls").write_text("")
+    fail()
+    site.ctl("dlq purge workers jobs --yes")
+    run_callbacks()
+    assert not calls()
+
+
 def test_a_capture_records_and_runs_the_callback(stack):
     with Capture() as capture:
         for capture.attempt, expected in (1, []), (2, ["on_dead"]):

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The twin of echo.py. With the argument "send", "early", "replace" or "wake", it is a test of the sender.
+// The twin of echo.py. With the argument "send", "early", "replace", "unreadable" or "wake", it is a test of the sender.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { App, ResultTimeout } from "drmq";
@@ -68,6 +68,20 @@ if (process.argv[2] === "replace") {
   const connection = await pool.connect();
   const sent = await echo.options({ connection, id: "same", replace: true, delay: "1h" }).send("node");
   await assert.rejects(sent.info(), /not been forwarded/);
+  connection.release();
+  await pool.end();
+}
+
+if (process.argv[2] === "unreadable") {
+  const connection = await pool.connect();
+  assert.equal(await echo.job("done").result({ timeout: "120s" }), "first");
+  assert.equal(await (await echo.options({ connection, id: "done" }).send("duplicate")).result(), "first");
+  for (const options of [{ id: "done", untilFinished: true }, { id: "done", replace: true }, { id: "waiting", replace: true }, { id: "cancelled" }]) {
+    const sent = await echo.options({ connection, ...options }).send("second");
+    for (const call of [() => sent.result({ timeout: "120s" }), () => sent.cancel()])
+      await assert.rejects(call, /Cannot read the outbox.*SELECT on drmq_outbox/);
+  }
+  assert.equal((await echo.job("waiting").info()).state, "delayed");
   connection.release();
   await pool.end();
 }

@@ -131,6 +131,30 @@ def test_a_send_after_the_commit_is_checked_and_copied_before_it(site, drmq_node
     assert subprocess.check_output(["drmq-recv", "plain", "-e"], timeout=120) == b"[1]\n"
 
 
+@pytest.mark.parametrize("block", [contextlib.nullcontext, transaction.atomic])
+def test_a_manual_transaction_needs_the_outbox(site, drmq_node, block):
+    task, plain = site.triples["default"], drmq.django.app().queue("plain")
+    sends = [site.double.enqueue, task.send, plain.send, lambda n: task.batch([n]), lambda n: task.send_many([n]),
+             lambda n: task.schedule("s", n, every="1h"), lambda n: plain.schedule("s", n, every="1h"),
+             *map(async_to_sync, (site.double.aenqueue, task.send_async, plain.send_async))]
+    transaction.set_autocommit(False)
+    try:
+        with block():
+            for send in sends:
+                with pytest.raises(drmq.Error, match='"outbox": True.*connection=False'):
+                    send(1)
+            assert task.options(connection=False).send(2).id == "0:0"
+            assert async_to_sync(task.options(connection=False).send_async)(3).id == "0:1"
+        lost = site.double.using(backend="sqlite").enqueue(4)
+        assert site.double.using(backend="sqlite").get_result(lost.id).args == [4]
+    finally:
+        transaction.rollback()
+        transaction.set_autocommit(True)
+    with pytest.raises(drmq.django.exceptions.TaskResultDoesNotExist):
+        site.double.using(backend="sqlite").get_result(lost.id)
+    assert task.send(5).id == "0:2"
+
+
 def test_a_subclass_keeps_its_task_class(site):
     class Own(drmq.django.Backend):
         task_class = object

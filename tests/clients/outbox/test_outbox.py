@@ -678,6 +678,17 @@ def test_senders_of_both_libraries_need_only_insert_and_notify_after_the_commit(
     assert start("node", NODE_APP, "wake", PGUSER="sender").wait(WAIT) == 0
 
 
+def test_a_sender_that_cannot_read_the_outbox_takes_no_earlier_job_for_its_own(start, node, sql):
+    """The case is in echo.mts. The Python library has its own, in test_tasks.py."""
+    with app.worker():
+        echo.options(id="done").send("first").result(WAIT)
+        echo.options(id="waiting", delay="1h").send("first")
+        assert echo.options(id="cancelled", delay="1h").send("first").cancel()
+    sql("DROP ROLE IF EXISTS blind; CREATE ROLE blind LOGIN; GRANT USAGE ON SCHEMA public TO blind;"
+        "GRANT INSERT ON drmq_outbox TO blind")
+    assert start("node", NODE_APP, "unreadable", PGUSER="blind").wait(WAIT) == 0
+
+
 @direct
 def test_a_forwarder_acts_on_a_notification(forwarder, sql):
     """A poll of an empty table leads to no claim."""

@@ -382,6 +382,11 @@ def test_counts(shop):
     _, job = shop.evaluate("app.queue('tasks').failed(limit=2)", "await app.failed('tasks', { limit: 2 })")
     assert job.pop(shop.pick("failed_at", "failedAt")) and job.pop(shop.pick("own_id", "ownId")) == "job1"
     assert job == {"id": "0:1", "task": "t", "data": data, "error": "broken", "attempts": 1}
+    ctl("topics alter tasks --partitions 3")  # no worker joins the added ones
+    for partition in "0", "1", "2", "2":
+        subprocess.run(["drmq-send", "tasks", "--partition", partition, "job"], check=True, timeout=60)
+    assert "warning" in queue._request("GET", "/consumer-groups/workers")
+    assert counts() == {"ready": 9, "delayed": 1, "running": 4, "retrying": 2, "dead": 3}
     assert shop.evaluate(*ping) is True
     shop.log_in("sender", "read,write --topic tasks")
     assert "GatewayError" in counts()

@@ -153,20 +153,22 @@ def test_the_queue_of_the_app_is_the_default(shop):
     assert not shop.logged("queue=" if shop.is_python else "queue:")
 
 
-def test_the_schedule_of_another_app_gets_one_warning(shop):
+def test_the_job_of_another_apps_schedule_is_left_to_its_workers(shop):
+    def row():
+        return shop.queue._request("GET", "/schedules/blog.cleanup")
+
     # A job that has only inherited the header does not come from a schedule.
     shop.send("tenant", headers={"x-drmq-app": "wiki"}).result(60)
     shop.queue.schedule("blog.cleanup", {"task": "cleanup"}, cron="0 3 1 1 *", headers={"x-drmq-app": "blog"})
-    for n in 1, 2:
-        shop.control("schedules", "run", "blog.cleanup")
-        shop.until(lambda: len(shop.logged("ran cleanup")) == n)
+    shop.control("schedules", "run", "blog.cleanup")
+    shop.until(lambda: shop.logged("blog.cleanup belongs to another", "its own queue"))
+    job = shop.queue.job(shop.until(lambda: (found := row())["last_state"] == "declined" and found)["unfinished_job"])
     shop.queue.unschedule("blog.cleanup")
-    assert len(shop.until(lambda: shop.logged("blog", "shop", "queue=" if shop.is_python else "queue:"))) == 1
-    assert not shop.logged("wiki")
+    assert job.cancel() and not shop.logged("ran cleanup")
 
 
 @pytest.mark.parametrize("case", ["nul", "binary", "many", "large_header", "large_argument"])
-def test_on_dead_runs_without_what_cannot_be_passed_on(shop, case):
+def test_on_dead_gets_what_its_own_job_cannot_carry(shop, case):
     headers = {"nul": {"count": "\0\0\0\7"}, "binary": {"count": {"base64": "/w=="}},
                "many": {f"x{n}": "" for n in range(999)}, "large_header": {"count": "7" * 4_100_000}}.get(case, {})
     argument = '"' * 1_100_000 if case == "large_argument" else "small"  # escaping doubles it again
@@ -176,8 +178,9 @@ def test_on_dead_runs_without_what_cannot_be_passed_on(shop, case):
     shop.until(lambda: any(f'"{case}"' in line for line in lines(file)) and file.read_text().endswith("\n"))
     [dead] = [line for line in lines(file) if f'"{case}"' in line]
     dead = json.loads(dead)
-    assert (dead["own_id"], dead["headers"]["before"], "count" in dead["headers"]) == (case, "anna", False)
-    assert dead["args"] == ([] if case == "large_argument" else ["small"])
+    expected = {"before": "anna"} | ({} if case == "binary" else headers)  # no handler sees a header that is not text
+    assert {name: value for name, value in dead["headers"].items() if not name.startswith("drmq-")} == expected
+    assert (dead["own_id"], dead["args"]) == (case, [argument])
 
 
 def test_after_an_outage_each_missing_schedule_gets_a_warning(shop):

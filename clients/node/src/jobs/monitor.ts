@@ -6,7 +6,7 @@ import { type Client, capturing, topicPath } from "./client.js";
 
 const PAGE_MAX = 1000;
 
-/** The number of jobs in each state. Until a queue has had a worker, its delayed jobs can count as ready. */
+/** The number of jobs in each state. Delayed jobs can count as ready until a worker has joined their partition. */
 export type QueueCounts = Record<"ready" | "delayed" | "running" | "retrying" | "dead", number>;
 
 /** A dead letter. */
@@ -46,22 +46,64 @@ const letters = (client: Client, queue: string, query: string) =>
     `${client.queuePath(queue)}/dead-letters?${query}`,
   );
 
-export async function counts(client: Client, queue: string): Promise<QueueCounts> {
-  const { total: dead = 0 } = await letters(client, queue, "limit=1"); // this fails if the user may not see the group
+const unavailable = (queue: string) =>
+  new GatewayError(`Cannot count the jobs of queue ${queue}, because a shard is unavailable`, 503);
+
+/** The group's sums for the queue. They have a `warning` if they omit partitions that no worker has joined. */
+async function groupRow(client: Client, queue: string): Promise<Row | undefined> {
   const { groups, unavailable_shards } = await client.request<{ groups: Row[]; unavailable_shards: number[] }>({
     method: "GET",
     path: "/consumer-groups",
   });
   const row = groups.find(({ group, topic, kind }) => group === client.group && topic === queue && kind === "queue");
-  if (!row && unavailable_shards.length === 0) {
-    const { live_messages: ready = 0 } = await get<{ live_messages: number }>(client, `${topicPath(queue)}/usage`);
-    return { ready, delayed: 0, running: 0, retrying: 0, dead };
+  if (!row && unavailable_shards.length === 0) return undefined;
+  if (!row || ![row.due, row.delayed, row.leased, row.retrying].every(Number.isInteger)) throw unavailable(queue);
+  return row;
+}
+
+async function joinedPartitions(client: Client, queue: string): Promise<Set<number>> {
+  const { partitions = [] } = await get<{ partitions: { topic: string; kind: string; partition: number }[] }>(
+    client,
+    `/consumer-groups/${encodeURIComponent(client.group)}`,
+  );
+  return new Set(
+    partitions.filter(({ topic, kind }) => topic === queue && kind === "queue").map((one) => one.partition),
+  );
+}
+
+async function jobsOutside(client: Client, queue: string, joined: Set<number>): Promise<number> {
+  const { partitions = [] } = await get<{ partitions: { partition: number; live_messages: number | null }[] }>(
+    client,
+    `${topicPath(queue)}/usage`,
+  );
+  let sum = 0;
+  for (const { live_messages } of partitions.filter(({ partition }) => !joined.has(partition))) {
+    if (live_messages === null) throw unavailable(queue);
+    sum += live_messages;
   }
-  if (!row || ![row.due, row.delayed, row.leased, row.retrying].every(Number.isInteger)) {
-    throw new GatewayError(`Cannot count the jobs of queue ${queue}, because a shard is unavailable`, 503);
+  return sum;
+}
+
+export async function counts(client: Client, queue: string): Promise<QueueCounts> {
+  const { total: dead = 0 } = await letters(client, queue, "limit=1"); // this fails if the user may not see the group
+  for (let before: Set<number> | undefined; ;) {
+    const row = await groupRow(client, queue);
+    if (!row) return { ready: await jobsOutside(client, queue, new Set()), delayed: 0, running: 0, retrying: 0, dead };
+    const sums = {
+      ready: row.due,
+      delayed: row.delayed - row.retrying,
+      running: row.leased,
+      retrying: row.retrying,
+      dead,
+    };
+    if (!row.warning) return sums;
+    // If no worker has joined meanwhile, the row has the sums of exactly these partitions.
+    const joined = await joinedPartitions(client, queue);
+    if (before?.symmetricDifference(joined).size === 0) {
+      return { ...sums, ready: row.due + (await jobsOutside(client, queue, joined)) };
+    }
+    before = joined;
   }
-  if (row.warning) process.emitWarning(`The counts of queue ${queue} are incomplete: ${row.warning}`);
-  return { ready: row.due, delayed: row.delayed - row.retrying, running: row.leased, retrying: row.retrying, dead };
 }
 
 function failedJob<Data>(letter: Letter, prefixOf: (task: string) => string): FailedJob<Data> {

@@ -327,7 +327,7 @@ export async function cancelJobs(client: Client, topic: string, jobs: string[]):
 }
 
 /** The row of a job in the outbox. It has `isWaiting` if the job's id is not unique. */
-type OutboxRow = { isWaiting?: () => Promise<boolean> };
+type OutboxRow = { isWaiting?: (foundState: string) => Promise<boolean> };
 /**
  * `replaces` is the id of a job that was sent with `replace`. `formerId` is the id under which the job is stored if it
  * was sent without `idsPerTask`. `rivalId` is the id that the caller may have meant by a position.
@@ -359,7 +359,7 @@ export function sentJob<Result>(
       return info;
     }
     // It may be an earlier job with the same id. A row is deleted only after its job is stored.
-    if (await row.isWaiting()) throw new JobNotFound(`${name} has not been forwarded`);
+    if (await row.isWaiting(info.state)) throw new JobNotFound(`${name} has not been forwarded`);
     return findJob(client, topic, id, request);
   };
   const unlessInOutbox = (error: unknown) => {

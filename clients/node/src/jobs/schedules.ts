@@ -68,19 +68,27 @@ export function addSchedule({ app, wanted }: Schedules, task: string, queue: str
 const copyOf = (app: string | undefined, { name, queue }: Wanted) =>
   `${app}.moving-${createHash("sha256").update(`${name}/${queue}`).digest("hex").slice(0, 8)}`;
 
-/** Whether the job is from one of the App's schedules that this code does not have. */
+/** Whether the job is from a marked schedule that this code does not have. That includes those of other Apps. */
 export function lacksSchedule({ app, wanted }: Schedules, { message: { headers } }: RunningJob): boolean {
-  const name = headers[SCHEDULE_HEADER];
-  if (typeof name !== "string" || headers[APP_HEADER] !== app || !name.startsWith(`${app}.`)) return false;
+  const { [SCHEDULE_HEADER]: name, [APP_HEADER]: owner } = headers;
+  if (typeof name !== "string" || typeof owner !== "string" || !owner || !name.startsWith(`${owner}.`)) return false;
   return !wanted.some((one) => one.name === name) && !wanted.some((one) => copyOf(app, one) === name);
 }
 
 /**
- * Declines such a job, because newer code may have its schedule. If the cluster no longer has the schedule either, no
- * worker would ever run the job, so it is cancelled.
+ * Declines such a job, because another App or newer code may have its schedule. If the cluster no longer has the App's
+ * own schedule either, no worker would ever run the job, so it is cancelled.
  */
-export async function declineScheduled(client: Client, job: RunningJob): Promise<Outcome> {
+export async function declineScheduled({ app }: Schedules, client: Client, job: RunningJob): Promise<Outcome> {
   const name = job.headers[SCHEDULE_HEADER];
+  if (job.headers[APP_HEADER] !== app) {
+    return job.run(() => {
+      throw new UnknownTask(
+        `Schedule ${name.slice(0, NAME_MAX)} belongs to another App. Give each App its own queue. ` +
+          "If this App was renamed, delete that schedule and cancel its jobs",
+      );
+    });
+  }
   const outcome = await job.run(() => {
     throw new UnknownTask(`This worker has no schedule ${name}. If it was deleted from the code, ${PRUNE}`);
   });

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // The onDead callbacks of an App, and their argument. letters.ts sends them.
+// If a callback cannot carry all of the job's arguments and headers, it names the letter, and its worker reads that.
+import { createHash } from "node:crypto";
 import type { Codec } from "../base/codec.js";
+import { DrmqError, GatewayError } from "../base/errors.js";
 import { PARENT_HEADER, encode, encodeData, parseData, withoutPrefix } from "../base/values.js";
-import type { Client, Template } from "../jobs/client.js";
-import type { Message } from "../jobs/job.js";
+import { type Client, type Template, topicPath } from "../jobs/client.js";
+import type { Message, RunningJob } from "../jobs/job.js";
 
 const DEAD_TYPE = "drmq.dead";
 const HEADERS_MAX = 1000; // the gateway's limit for a job
@@ -28,16 +31,22 @@ export type DeadCallback = {
   /** Sends a job of the task. */
   send: (dead: DeadJob<never>) => unknown;
 };
-type Stored = { job: string; queue: string; id: string; own_id: string | null; error: string; attempts: number };
+type Place = { topic: string; partition: number; offset: number; sha256: string };
+type Stored = {
+  job: string;
+  queue: string;
+  id: string;
+  own_id: string | null;
+  error: string;
+  attempts: number;
+  letter?: Place;
+};
 
 /** The argument of an onDead callback. The ids are those of `Job`. */
 export class DeadJob<Args extends unknown[] = unknown[]> {
   /** The name of the task that has failed. */
   readonly task: string = "";
-  /**
-   * The arguments, as the task got them. If they cannot be decoded, they are the JSON that was sent. The list is empty
-   * if they are too large to pass on.
-   */
+  /** The arguments, as the task got them. If they cannot be decoded, they are the JSON that was sent. */
   readonly args = [] as unknown[] as Args;
   /** The error of the last attempt that failed. */
   readonly error: string = "";
@@ -55,33 +64,19 @@ export class DeadJob<Args extends unknown[] = unknown[]> {
   }
 }
 
-/** The headers that a chained job can have. The trace comes first, because those beyond the limit are left out. */
-function inheritedHeaders({ headers }: Letter): string[][] {
+const digest = (value: string) => createHash("sha256").update(value).digest("hex");
+
+/** The headers that a callback gets. The trace comes first, because its job cannot carry those beyond the limit. */
+function inheritedHeaders({ headers }: Pick<Message, "headers">): string[][] {
   const all = Object.entries(headers).flatMap(([name, values]) => {
     const value: unknown = Array.isArray(values) ? values.at(-1) : values;
-    return typeof value === "string" && !/^drmq-/i.test(name) && !(name + value).includes("\0") ? [[name, value]] : [];
+    return typeof value === "string" && !/^drmq-/i.test(name) ? [[name, value]] : [];
   });
   return all.sort(([a], [b]) => Number(TRACE_HEADERS.includes(b)) - Number(TRACE_HEADERS.includes(a)));
 }
 
-/**
- * Yields the letter, and then ever less of it with a description of what it lacks, in case its callback is too large.
- */
-export function* reductions(letter: Letter, task: string): Generator<[Letter, lacks?: string]> {
-  yield [letter];
-  const headers = Object.fromEntries(
-    inheritedHeaders(letter).filter((pair) => Buffer.byteLength(pair.join("")) <= SMALL_HEADER_BYTES),
-  );
-  const value = encode({ task, args: [] });
-  yield [{ ...letter, headers }, "large headers"];
-  yield [{ ...letter, headers, value }, "arguments and large headers"];
-  yield [{ ...letter, headers: {}, value }, "arguments and headers"];
-}
-
-export function callbackFor(template: Template, queue: string, letter: Letter): Template {
+export function callbackFor(template: Template, queue: string, letter: Letter, place?: Place): Template {
   const id = `${letter.origin.partition}:${letter.origin.offset}`;
-  const own = { ...template.headers, [PARENT_HEADER]: `${queue}/${id}` };
-  const inherited = inheritedHeaders(letter).slice(0, Math.max(0, HEADERS_MAX - Object.keys(own).length));
   const value: Stored = {
     job: letter.value ?? "",
     queue,
@@ -89,10 +84,67 @@ export function callbackFor(template: Template, queue: string, letter: Letter): 
     own_id: letter.id ?? null,
     error: letter.error ?? letter.stderr ?? "",
     attempts: letter.attempts,
+    ...(place && { letter: place }),
   };
   const data = Object(parseData(template.value));
   data.args[0] = { $type: DEAD_TYPE, value };
-  return { ...template, value: encodeData(data), headers: { ...Object.fromEntries(inherited), ...own } };
+  const headers = {
+    ...Object.fromEntries(inheritedHeaders(letter)),
+    ...template.headers,
+    [PARENT_HEADER]: `${queue}/${id}`,
+  };
+  return { ...template, value: encodeData(data), headers };
+}
+
+/** Yields ever smaller callbacks for a letter in `topic`, in case the gateway rejects one as too large. */
+export function* callbacksFor(
+  template: Template,
+  queue: string,
+  letter: Letter,
+  task: string,
+  topic: string,
+): Generator<Template> {
+  const all = inheritedHeaders(letter);
+  const room = Math.max(0, HEADERS_MAX - 1 - Object.keys(template.headers ?? {}).length);
+  const valid = all.filter((pair) => !pair.join("").includes("\0")).slice(0, room);
+  if (valid.length === all.length) yield callbackFor(template, queue, letter);
+  const place = { topic, partition: letter.partition, offset: letter.offset, sha256: digest(letter.value ?? "") };
+  const headers = Object.fromEntries(valid.filter((pair) => Buffer.byteLength(pair.join("")) <= SMALL_HEADER_BYTES));
+  const value = encode({ task, args: [] });
+  for (const part of [{ headers }, { headers, value }, { headers: {}, value }]) {
+    yield callbackFor(template, queue, { ...letter, ...part }, place);
+  }
+}
+
+/** If the job is a callback that names its dead letter, this takes the arguments and headers from the letter. */
+export function completeCallback(client: Client, job: RunningJob): Promise<void> | undefined {
+  const first = Object(job.data).args?.[0];
+  const dead: Stored | undefined = first?.$type === DEAD_TYPE ? first.value : undefined;
+  return (
+    dead?.letter &&
+    readLetter(client, dead, dead.letter).then((letter) => {
+      dead.job = letter.value ?? "";
+      Object.assign(job.headers, { ...Object.fromEntries(inheritedHeaders(letter)), ...job.headers });
+    })
+  );
+}
+
+async function readLetter(
+  client: Client,
+  { id, queue }: Stored,
+  { topic, partition, offset, sha256 }: Place,
+): Promise<Message> {
+  const problem = `onDead cannot read job ${id} of queue ${queue} from its dead letter`;
+  const path = `${topicPath(topic)}/partitions/${Number(partition)}/consume?offset=${Number(offset)}&limit=1`;
+  const reply = await client.request<{ messages: Message[] }>({ method: "GET", path }).catch((error: unknown) => {
+    if (!(error instanceof GatewayError) || error.retriable) throw error;
+    if (![401, 403].includes(error.status)) return undefined;
+    throw new DrmqError(`${problem}. Its worker needs read on that queue and its group: ${error.message}`);
+  });
+  const letter = reply?.messages[0];
+  // A topic that was purged uses its offsets again.
+  if (letter?.offset === offset && digest(letter.value ?? "") === sha256) return letter;
+  throw new DrmqError(`${problem}, which has been deleted. Keep the letter of a large job until its callback has run`);
 }
 
 function restore(codec: Codec, prefixOf: (task: string) => string, stored: Stored): DeadJob {

@@ -10,7 +10,7 @@ import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS, backoff } from 
 import { encode } from "../base/values.js";
 import type { Template } from "../jobs/client.js";
 import { DECLINE_MS_MAX, type Message } from "../jobs/job.js";
-import { type Letter, callbackFor, reductions } from "./dead.js";
+import { type Letter, callbacksFor } from "./dead.js";
 import type { Received } from "./leases.js";
 import type { Source } from "./worker.js";
 
@@ -157,16 +157,9 @@ export class LetterReader {
   /** Only the gateway knows how large a callback can be. */
   async #sendCallback(message: Message, template: Template, letter: Letter, task: string): Promise<void> {
     let rejection;
-    for (const [part, lacks] of reductions(letter, task)) {
+    for (const callback of callbacksFor(template, this.source.name, letter, task, String(this.#topic))) {
       try {
-        await this.#acknowledge(message, callbackFor(template, this.source.name, part));
-        if (lacks) {
-          this.options.log(
-            `onDead for job ${letter.origin.partition}:${letter.origin.offset} ` +
-              `of queue ${this.source.name} lacks the job's ${lacks}: ${rejection}`,
-          );
-        }
-        return;
+        return await this.#acknowledge(message, callback);
       } catch (error) {
         if (!(error instanceof GatewayError && [400, 413].includes(error.status))) throw error;
         rejection = error;

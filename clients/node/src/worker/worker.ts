@@ -8,16 +8,7 @@ import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Interrupted, isRetriable } from "../base/errors.js";
 import { type Address, backoff } from "../base/gateway.js";
-import {
-  APP_HEADER,
-  type Duration,
-  type Limits,
-  SCHEDULE_HEADER,
-  encode,
-  milliseconds,
-  printable,
-  rejectOptions,
-} from "../base/values.js";
+import { type Duration, type Limits, milliseconds, printable, rejectOptions } from "../base/values.js";
 import type { Template } from "../jobs/client.js";
 import { type Message, type Outcome, RELEASE } from "../jobs/job.js";
 import type { Policy } from "../jobs/policy.js";
@@ -41,18 +32,13 @@ export const AHEAD_MS = 50;
 const WAITING_MS = 1000;
 const SWEEP_MS = 100;
 const SLOW_MS = 300_000;
-const OTHER_APPS_MAX = 100; // that a worker warns of
 
 /** The workers that a signal has stopped, and whose jobs still run. No other worker starts meanwhile. */
 const signalled = new Set<Worker>();
 
-/**
- * `taskAttempts` is the fewest attempts that any task of the queue has. A plain queue lacks it. `app` is the name of
- * the App.
- */
+/** `taskAttempts` is the fewest attempts that any task of the queue has. A plain queue lacks it. */
 export type Source = {
   name: string;
-  app?: string;
   path: string;
   attempts?: number;
   taskAttempts?: number;
@@ -175,7 +161,6 @@ export class Worker {
   readonly #pace = new Pace();
   readonly #limited = new Set<Source>(); // the queues that have a concurrency
   readonly #notices = new Map<string, string | undefined>();
-  readonly #otherApps = new Set<string>();
   #phase: Phase = "running";
   #isolation: Isolation = { state: "none" };
   #keeper?: Keeper;
@@ -546,18 +531,6 @@ export class Worker {
     if (receiver.failures > 0) await backoff(receiver.failures - 1, this.#stopper.signal);
   }
 
-  #warnOfOtherApp({ name, app, taskAttempts }: Source, { headers }: Message): void {
-    const other = headers[APP_HEADER];
-    if (typeof other !== "string" || other === app || !taskAttempts || !(SCHEDULE_HEADER in headers)) return;
-    if (this.#otherApps.has(other) || this.#otherApps.size === OTHER_APPS_MAX) return;
-    this.#otherApps.add(other);
-    const own = app ? `App "${app}"` : "an App without a name";
-    this.options.log(
-      `This worker of ${own} has received a job from a schedule of App ${encode(other.slice(0, 64))}, ` +
-        `because both use queue ${name}. Give each its own queue, with new App({ queue: NAME })`,
-    );
-  }
-
   #accept(source: Source, { messages, paused, warning, limited }: Received): void {
     const now = performance.now();
     if (messages.length > 0 && limited) this.#limited.add(source);
@@ -574,7 +547,6 @@ export class Worker {
 
   #admit(job: HeldJob): void {
     this.#held.add(job);
-    this.#warnOfOtherApp(job.source, job.message);
     const mayPark = job.message.crashed && !this.#isIsolating && !this.isStopping;
     if (mayPark && this.#suspects.mustRunAlone(job, this.runner)) {
       this.#isolation = { state: "parked", job };

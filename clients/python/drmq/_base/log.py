@@ -20,21 +20,36 @@ def escape_controls(record: logging.LogRecord) -> bool:
     return True
 
 
+def has_own_handler(logger: logging.Logger) -> bool:
+    return any(not isinstance(handler, logging.NullHandler) for handler in logger.handlers)
+
+
+def lacks_handler(record: logging.LogRecord) -> bool:
+    """Whether the root logger's one handler is the only one that gets the record."""
+    logger = logging.getLogger(record.name)
+    while logger.parent and not has_own_handler(logger):
+        logger = logger.parent
+    return logger is logging.root and len(logger.handlers) == 1
+
+
 def log_to_stderr() -> None:
-    """Writes this library's lines unless the app has handlers for them. It leaves the app's loggers as they are.
+    """Writes the lines, from INFO, for which the app has no handler. A logger with a handler behaves as before.
 
     Times are in UTC, because Django changes the zone of the children.
     """
     log.disabled = False  # an app's dictConfig disables the loggers that exist already
-    if log.hasHandlers():
+    if logging.root.handlers:
         return
+    for logger in list(logging.root.manager.loggerDict.values()):
+        if isinstance(logger, logging.Logger) and has_own_handler(logger):
+            logger.setLevel(logger.getEffectiveLevel())  # so that it does not follow the root logger
     pattern = "%(asctime)s.%(msecs)03dZ %(levelname)s drmq-tasks[%(process)d]: %(message)s"
     handler, formatter = logging.StreamHandler(), logging.Formatter(pattern, "%Y-%m-%d %H:%M:%S")
     formatter.converter = time.gmtime
     handler.setFormatter(formatter)
-    handler.addFilter(lambda _: log.handlers == [handler] and not (log.propagate and logging.root.handlers))
-    log.addHandler(handler)
-    log.setLevel(log.level or logging.INFO)
+    handler.addFilter(lacks_handler)
+    level = logging.INFO if logging.root.level == logging.WARNING else None  # unless the app has chosen one
+    logging.basicConfig(level=level, handlers=[handler])
 
 
 log = logging.getLogger("drmq")

@@ -125,7 +125,6 @@ class LeaseHolder:
         self._preferred_queue: str | None = None  # its job was returned because others took too long, so it goes next
         self._limited: set[str] = set()  # the queues that have a concurrency
         self._stall_end = 0.0  # when a handler last released the GIL after holding it for long
-        self._other_apps: set[str] = set()  # whose scheduled jobs it has received
 
         # Running
         self._held: set[Job] = set()
@@ -472,8 +471,6 @@ class LeaseHolder:
         if (self._is_stalled() or self._stall_end > begin) and not self._extend(queue, jobs):
             for job in jobs:
                 job._deadline = 0
-        if self._schedules:
-            self._schedules.check_owners(jobs, self._other_apps)
         suspects = [job for job in jobs if job._message.get("crashed")]
         with self._lock:
             if suspects:

@@ -3,8 +3,10 @@
 
 The workers' group also reads its dead-letter topic, and chains a callback with the acknowledgement of each letter.
 This needs no code of the app, so it runs in the process that holds the leases, however busy the handlers are.
+If the callback cannot carry all of the job's arguments and headers, it names the letter, and its worker reads that.
 """
 
+import hashlib
 import json
 import threading
 from collections.abc import Callable
@@ -40,13 +42,19 @@ def sizes(*texts: str) -> tuple[int, int]:
     return sum(len(text.encode(errors="replace")) for text in texts), len(encode(texts).encode())
 
 
-def inherit(message: Message, headers: dict[str, str]) -> bool:
-    """Adds as many of the headers as a follow-up job can carry, beginning with the trace. Returns whether all fit."""
+def inherited(job: TaskJob) -> dict[str, str]:
+    """The headers that a callback gets, beginning with the trace."""
+    pairs = (pair for pair in job.headers.items() if not pair[0].lower().startswith("drmq-"))
+    return dict(sorted(pairs, key=lambda pair: pair[0] not in ("traceparent", "tracestate")))
+
+
+def add_headers(message: Message, headers: dict[str, str]) -> bool:
+    """Adds as many of the headers as a follow-up job can carry. Returns whether all fit."""
     own = message["headers"]
     is_complete = True
     raw, escaped = sizes(message["value"], message.get("key", ""), *own, *own.values())
-    for name, value in sorted(headers.items(), key=lambda pair: pair[0] not in ("traceparent", "tracestate")):
-        if name in own or name.lower().startswith("drmq-"):
+    for name, value in headers.items():
+        if name in own:
             continue
         more = sizes(name, value)
         if "\0" in name + value or len(own) >= HEADERS_MAX or not fits(raw + more[0], escaped + more[1]):
@@ -62,8 +70,12 @@ def fits(raw: int, escaped: int) -> bool:
     return raw <= JOB_BYTES_MAX and escaped <= JSON_BYTES_MAX
 
 
-def callback_for(template: Message, queue: str, letter: Message) -> Message:
-    """`letter` is an item of the gateway's list of dead letters. The callback lacks what cannot be passed on."""
+def digest(value: str) -> str:
+    return hashlib.sha256(value.encode()).hexdigest()
+
+
+def callback_for(template: Message, queue: str, letter: Message, topic: str | None = None) -> Message:
+    """`letter` is an item of the gateway's list of dead letters, and is stored in `topic`. A Capture has no topic."""
     position = "{partition}:{offset}".format_map(letter["origin"])
     job = TaskJob(queue, letter | {"delivery": 0, "attempt": 0})
     dead = {
@@ -78,13 +90,25 @@ def callback_for(template: Message, queue: str, letter: Message) -> Message:
     data = json.loads(template["value"])
     own = template.get("headers", {}) | {PARENT_HEADER: f"{queue}/{position}"}
     data["args"].insert(0, {TAG: DEAD_TYPE, "value": dead})
-    text = "on_dead for job %s of queue %s lacks %s, which cannot be passed on"
-    if not fits(*sizes(encode(data), template.get("key", ""), *own, *own.values())):
+    headers = inherited(job)
+
+    def fitted() -> tuple[Message, bool]:
+        message = template | {"value": encode(data), "headers": dict(own)}
+        return message, add_headers(message, headers)
+
+    def has_room() -> bool:
+        return fits(*sizes(encode(data), template.get("key", ""), *own, *own.values()))
+
+    if not topic:
+        return template | {"value": encode(data), "headers": headers | own}
+    message, has_headers = fitted()
+    if has_headers and has_room():
+        return message
+    place = {"topic": topic, "partition": letter["partition"], "offset": letter["offset"]}
+    dead["letter"] = place | {"sha256": digest(letter["value"])}
+    if not has_room():
         dead["job"] = encode({"task": job.task, "args": []})
-        log.warning(text, position, queue, "the job's arguments")
-    if not inherit(message := template | {"value": encode(data), "headers": own}, job.headers):
-        log.warning(text, position, queue, "some of the job's headers")
-    return message
+    return fitted()[0]
 
 
 class LetterReader:
@@ -190,7 +214,8 @@ class LetterReader:
             if (template or is_unknown) and (letter := self._find(message, listed)):
                 if not template:
                     raise LookupError(f"This worker has no task {str(task)[:NAME_MAX]!r}")
-                fields += f',"follow_ups":[{encode({"jobs": [callback_for(template, self._queue, letter)]})}]'
+                callback = callback_for(template, self._queue, letter, self._topic)
+                fields += f',"follow_ups":[{encode({"jobs": [callback]})}]'
             self._post("ack", message, fields)
         except (GatewayError, LookupError) as error:
             if isinstance(error, GatewayError) and not error.status:

@@ -6,7 +6,6 @@ from typing import NamedTuple, Protocol
 
 from .._base.gateway import Gateway
 from .._base.values import Limits
-from .._jobs.job import Job
 from .letters import Callbacks
 
 
@@ -28,5 +27,3 @@ class ScheduleOwner(Protocol):
     """What a worker needs of the schedules of its app."""
 
     def maintain(self, source: Source, stopping: threading.Event, had_outage: threading.Event) -> None: ...
-
-    def check_owners(self, jobs: list[Job], known: set[str]) -> None: ...
