@@ -39,7 +39,8 @@ class Shop:
     def write(self, python, node):
         Path("shop.py").write_text('import drmq\napp = drmq.App("tasks", name="shop", queues=["bulk"])\n' + python)
         Path("shop.mjs").write_text(
-            'import { App } from "drmq"; export const app = new App("tasks", { name: "shop", queues: ["bulk"] });\n' + node)
+            'import { App } from "drmq"; export const app = new App("tasks", { name: "shop", queues: ["bulk"] });\n'
+            + node)
 
     def define(self, **tasks):
         text = json.dumps(tasks).replace("no_overlap", "noOverlap")
