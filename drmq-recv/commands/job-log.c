@@ -27,8 +27,8 @@
 struct chunk {
         struct list link;
         size_t n_fields, at, size;
-        char data[] _counted_by_(
-                size); /* the fields, and then the lines, which are unsent from @at on */
+        /* The fields, and then the lines, which are unsent from @at on. */
+        char data[] _counted_by_(size);
 };
 
 void job_log_field(struct writer *fields, const char *name, struct run_text value) {

@@ -25,7 +25,7 @@ struct zone {
         struct transition {
                 int64_t time;
                 int32_t offset;
-        } transitions[];
+        } transitions[] _counted_by_(n_transitions);
 };
 
 /* ---- Dates ---- */
@@ -230,12 +230,12 @@ int zone_decode(const uint8_t *p, size_t n, struct zone **ret) {
                 return -EBADMSG;
 
         z->standard_offset = z->first_offset;
-        for (; z->n_transitions < k.n_transitions; z->n_transitions++) {
-                struct transition *t = z->transitions + z->n_transitions;
+        z->n_transitions = k.n_transitions;
+        for (size_t i = 0; i < z->n_transitions; i++) {
+                struct transition *t = z->transitions + i;
 
-                t->time = (int64_t) be64_load(k.times + 8 * z->n_transitions);
-                if (!type_offset(&k, k.indexes[z->n_transitions], &t->offset) ||
-                    (z->n_transitions > 0 && t->time <= t[-1].time))
+                t->time = (int64_t) be64_load(k.times + 8 * i);
+                if (!type_offset(&k, k.indexes[i], &t->offset) || (i > 0 && t->time <= t[-1].time))
                         return -EBADMSG;
                 z->standard_offset = t->offset;
         }

@@ -55,8 +55,9 @@ void fd_loan_done(struct fd_loan *loan);
 
 /* Like openat(), for a descriptor that the caller closes soon. Returns it, or a negative errno. */
 int fd_cache_open_briefly(struct fd_cache *cache, int dir_fd, const char *path, int flags);
-int fd_cache_unlink(struct fd_cache *cache, int dir_fd, const char *path);
-int fd_cache_rename(struct fd_cache *cache, int dir_fd, const char *from, const char *to);
+[[nodiscard]] int fd_cache_unlink(struct fd_cache *cache, int dir_fd, const char *path);
+[[nodiscard]] int
+fd_cache_rename(struct fd_cache *cache, int dir_fd, const char *from, const char *to);
 
 /* For a server that has started. From now on the cache keeps a few spare descriptors, and an open that
  * fails with EMFILE or ENFILE even after using them waits until it succeeds. */

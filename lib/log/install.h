@@ -98,18 +98,18 @@ uint64_t install_keep_index(const struct store *own);
  * @keep_index: 0, or install_keep_index(@own)
  * @sent_bytes: the size of SENT_MANIFEST_NAME; 0 if the sender has no store
  * Return: 0; -EXDEV keeping the packs could bring a deleted key back; -EBADMSG; -ENOSPC, -EIO, …. */
-int incoming_build_store(struct io *io,
-                         const char *dir,
-                         const struct store *own,
-                         uint64_t keep_index,
-                         uint64_t sent_bytes);
+[[nodiscard]] int incoming_build_store(struct io *io,
+                                       const char *dir,
+                                       const struct store *own,
+                                       uint64_t keep_index,
+                                       uint64_t sent_bytes);
 
 /* Removes what was received. Return: 0 also where there is nothing. */
 int incoming_remove(struct io *io, const char *dir);
 
 /* Step 1's end: says what is to be done, synced. */
-int install_prepare(struct io *io, const char *dir, bool joins);
+[[nodiscard]] int install_prepare(struct io *io, const char *dir, bool joins);
 /* Steps 3 to 6, under an intent with this index and term. Return: 0; -EBADMSG the folder is not what
  * the intent was made for; -EIO, -ENOSPC, …: the intent stands. */
-int install_carry_out(
+[[nodiscard]] int install_carry_out(
         struct io *io, const char *dir, uint64_t shard, uint64_t last_index, uint64_t last_term);

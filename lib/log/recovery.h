@@ -114,12 +114,12 @@ DEFINE_CLEANUP(struct recovered *, recovered_free)
 
 /* Makes an open segment without entries, on disk with its name. A prepared file of another
  * beginning may be there. */
-int recovery_create_segment(struct io *io,
-                            const char *dir,
-                            uint64_t shard,
-                            uint64_t first_index,
-                            uint64_t previous_term,
-                            struct segment **ret);
+[[nodiscard]] int recovery_create_segment(struct io *io,
+                                          const char *dir,
+                                          uint64_t shard,
+                                          uint64_t first_index,
+                                          uint64_t previous_term,
+                                          struct segment **ret);
 
 /**
  * recovery_find_term() - the term of an entry
@@ -140,7 +140,7 @@ int recovery_find_term(
  *
  * Return: 0; 1 nothing has changed, because there is no room or the file cannot be read whole; -EIO, ….
  */
-int recovery_align_end(struct segment *s, const char *dir, uint64_t commit_index);
+[[nodiscard]] int recovery_align_end(struct segment *s, const char *dir, uint64_t commit_index);
 
 /**
  * recovery_truncate() - drop all behind an index
@@ -160,5 +160,5 @@ int recovery_align_end(struct segment *s, const char *dir, uint64_t commit_index
  *
  * Return: 0; -EIO, -ENOSPC, …: the intent stands.
  */
-int recovery_truncate(
+[[nodiscard]] int recovery_truncate(
         struct io *io, const char *dir, uint64_t shard, uint64_t last_index, uint64_t term);

@@ -54,5 +54,5 @@ unsigned offload_poll(struct offload *o, unsigned wanted);
 
 ssize_t offload_read(struct offload *o, void *p, size_t n);
 void offload_expect(struct offload *o, void *p, size_t n);
-ssize_t offload_writev(struct offload *o, const struct iovec *iov, size_t n_iov);
+[[nodiscard]] ssize_t offload_writev(struct offload *o, const struct iovec *iov, size_t n_iov);
 void offload_finish(struct offload *o);

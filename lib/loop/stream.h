@@ -59,7 +59,7 @@ void stream_hold_handshakes(struct io_loop *l, bool holds);
 
 /* recv(2) and sendmsg(2) that neither block nor raise a signal. Return: bytes, or a negative errno. */
 ssize_t socket_read(int fd, void *p, size_t n);
-ssize_t socket_writev(int fd, const struct iovec *iov, size_t n_iov);
+[[nodiscard]] ssize_t socket_writev(int fd, const struct iovec *iov, size_t n_iov);
 /* As io_stream_segments(). */
 struct io_segments socket_segments(int fd);
 
@@ -70,7 +70,8 @@ int stream_connect(struct io *io,
                    void *userdata,
                    struct io_stream **ret);
 ssize_t stream_read(struct io_stream *stream, void *p, size_t n);
-ssize_t stream_writev(struct io_stream *stream, const struct iovec *iov, size_t n_iov);
+[[nodiscard]] ssize_t
+stream_writev(struct io_stream *stream, const struct iovec *iov, size_t n_iov);
 void stream_want(struct io_stream *stream, unsigned events);
 void stream_finish(struct io_stream *stream);
 void stream_hurry(struct io_stream *stream);

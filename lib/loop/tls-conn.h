@@ -36,11 +36,11 @@ bool tls_conn_has_begun(const struct tls_conn *t);
 
 /* As io_stream_read() and io_stream_writev(). */
 ssize_t tls_conn_read(struct tls_conn *t, void *p, size_t n);
-ssize_t tls_conn_writev(struct tls_conn *t, const struct iovec *iov, size_t n_iov);
+[[nodiscard]] ssize_t tls_conn_writev(struct tls_conn *t, const struct iovec *iov, size_t n_iov);
 /* Whether a read may return something even if the socket is not readable. */
 bool tls_conn_has_input(const struct tls_conn *t);
 bool tls_conn_has_output(const struct tls_conn *t);
 /* Return: 0 nothing waits; -EAGAIN; an error of the socket, after which nothing waits either. */
-int tls_conn_flush(struct tls_conn *t);
+[[nodiscard]] int tls_conn_flush(struct tls_conn *t);
 /* Sends close_notify, and shuts down the socket for writing once everything is flushed. */
 void tls_conn_finish(struct tls_conn *t);

@@ -26,9 +26,10 @@ int writer_log_open(struct io *io, struct datadir *dir, uint64_t number, struct 
 int writer_log_resume(struct io *io, const char *dir, uint64_t number, struct writer_log *ret);
 void writer_log_done(struct writer_log *l);
 /* Gives @e the next index, applies it and appends it. */
-int writer_log_append(struct writer_log *l, struct entry *e);
+[[nodiscard]] int writer_log_append(struct writer_log *l, struct entry *e);
 /* Appends the operations in @w as one entry, and releases @w. */
-int writer_log_append_admin(struct writer_log *l, struct byte_writer *w, int64_t time_ms);
-int writer_log_sync(struct writer_log *l);
+[[nodiscard]] int
+writer_log_append_admin(struct writer_log *l, struct byte_writer *w, int64_t time_ms);
+[[nodiscard]] int writer_log_sync(struct writer_log *l);
 /* Syncs the log, and writes a checkpoint that marks all of it as committed. */
-int writer_log_finish(struct writer_log *l);
+[[nodiscard]] int writer_log_finish(struct writer_log *l);

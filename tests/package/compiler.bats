@@ -82,6 +82,38 @@ END
         [[ $output == *'buffer overflow detected'* ]]
 }
 
+@test "both compilers check a marked flexible array, and reject a dropped result of I/O or of a proposal" {
+        cat >array.c <<'END'
+#include <stdlib.h>
+#include "base/macro.h"
+struct chunk { size_t size; char data[] _counted_by_(size); };
+int main(int, char **argv) {
+        struct chunk *c = calloc(1, 64);
+
+        c->size = 8;
+        return c->data[atoi(argv[1])];
+}
+END
+        cat >dropped.c <<'END'
+#include "base/fs.h"
+#include "io/io.h"
+#include "raft/raft.h"
+void drop(struct io_file *f, struct raft *r) {
+        fs_sync_dir(".");
+        io_fdatasync(f);
+        raft_propose(r, nullptr, nullptr, nullptr);
+}
+END
+        flags=(-std=gnu23 -D_GNU_SOURCE -I"$source_dir/lib")
+        for compiler in "${CC:-cc}" clang-22; do
+                $compiler "${flags[@]}" -fsanitize=bounds -fsanitize-trap=bounds -o array array.c
+                ./array 7
+                run ! ./array 8
+                run -1 $compiler "${flags[@]}" -Werror -c dropped.c
+                [ "$(grep -c 'error: ignoring return value' <<<"$output")" = 3 ]
+        done
+}
+
 @test "a profile and link-time optimization reach the code in an archive" {
         empty_tree
         echo 'int less(int); int less(int n) { return n - 1; }' >tree/lib/less.c

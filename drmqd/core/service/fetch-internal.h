@@ -90,7 +90,8 @@ struct fetch {
         size_t n_items;
         struct fetch_session *session; /* NULL: none */
         struct fetch_item *items;      /* own_items, or an array that is loaded from the session */
-        struct fetch_item own_items[];
+        size_t n_own_items;
+        struct fetch_item own_items[] _counted_by_(n_own_items);
 };
 
 static inline struct conn *fetch_conn(const struct fetch *f) {

@@ -319,7 +319,7 @@ fetch_new(struct request *r, size_t n, uint32_t max_bytes, struct fetch_session 
         f->begun_usec = r->begun_usec;
         f->max_bytes = max_bytes == 0 ? FETCH_BYTES_MAX : MIN(max_bytes, FETCH_BYTES_MAX);
         f->max_bytes = quota_fetch_bytes(r->conn, f->max_bytes);
-        f->n_items = n;
+        f->n_items = f->n_own_items = n;
         f->items = f->own_items;
         f->session = session;
         if (session) {

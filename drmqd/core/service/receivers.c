@@ -64,8 +64,8 @@ struct queue {
         uint64_t n_changes;
         usec_t retry_usec;
         bool is_paused, has_failed;
-        struct queue_watch
-                watches[]; /* two for each partition: for its messages, and for its groups */
+        size_t n_watches; /* two for each partition: for its messages, and for its groups */
+        struct queue_watch watches[] _counted_by_(n_watches);
 };
 
 struct receive {
@@ -194,16 +194,17 @@ static struct queue *queue_get(struct receivers *all, struct queue_key key, uint
         key.ids = TAKE_PTR(*ids);
         u->all = all;
         u->key = key;
+        u->n_watches = 2 * key.n;
         list_init(&u->active);
         list_init(&u->waiting);
         (void) map_insert(&all->queues, &key, &u->node, NULL);
-        for (size_t i = 0; i < 2 * key.n; i++)
+        for (size_t i = 0; i < u->n_watches; i++)
                 queue_watch(u, i);
         return u;
 }
 
 static void queue_free(struct queue *u) {
-        for (size_t i = 0; i < 2 * u->key.n; i++)
+        for (size_t i = 0; i < u->n_watches; i++)
                 watch_cancel(&u->watches[i].watch);
         map_remove(&u->all->queues, &u->node);
         list_remove(&u->active);

@@ -22,7 +22,7 @@ void shard_timers_init(struct shard *s);
 void shard_append_more(struct shard *s);
 /* Drops all behind @index of what the log was given, or waits for it. Return: 0; as
  * shard_log_truncate(). */
-int shard_truncate(struct shard *s, uint64_t index);
+[[nodiscard]] int shard_truncate(struct shard *s, uint64_t index);
 /* Nobody's proposal comes to an outcome here any more (I3). */
 void shard_give_up_proposals(struct shard *s, int error);
 /* All up to there is on disk. */

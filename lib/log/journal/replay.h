@@ -33,4 +33,5 @@ void journal_patches_done(struct journal_patches *patches);
  * have what the intact records hold. */
 int journal_read(struct io *io, const char *dir, uint16_t mark, struct journal_patches *patches);
 /* Writes the runs to their segments and seals them. The caller holds the directory's lock. */
-int journal_replay(struct io *io, const char *dir, uint16_t mark, const char **ret_damage);
+[[nodiscard]] int
+journal_replay(struct io *io, const char *dir, uint16_t mark, const char **ret_damage);

@@ -23,11 +23,11 @@ struct log_buffer {
 struct log_buffer_view {
         struct log_buffers *pool;
         uint64_t read_bytes;
-        size_t n;
+        size_t n, n_allocated;
         struct {
                 struct log_buffer *buffer;
                 unsigned n_kept;
-        } held[];
+        } held[] _counted_by_(n_allocated);
 };
 
 static void buffer_disown(struct log_buffer *b) {
@@ -224,6 +224,7 @@ struct log_buffer_view *log_buffer_view_new(const struct log_buffer_user *u) {
         v = mem_alloc0(sizeof(*v) + u->n_buffers * sizeof(v->held[0]));
         if (!v)
                 return NULL;
+        v->n_allocated = u->n_buffers;
 
         v->pool = u->pool;
         LIST_FOREACH(&u->pool->all, b, struct log_buffer, link)

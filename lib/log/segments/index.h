@@ -104,7 +104,8 @@ int index_builder_encode(const struct index_builder *b,
  * replaced; -EBADMSG its header is damaged; -ENOSPC, -EIO, …: there is none, or the one before;
  * -ENOMEM.
  */
-int index_write(struct io *io, const struct segment *s, const uint8_t *bytes, size_t n);
+[[nodiscard]] int
+index_write(struct io *io, const struct segment *s, const uint8_t *bytes, size_t n);
 
 /* Reads all of a closed segment. Blocks. Return: 0 and a new builder; 1 the same, but damaged entries
  * were stepped over; -ENOMEM. */

@@ -192,8 +192,8 @@ struct inquiry {
         enum drmq_error error; /* of a question, which went to failed_shard */
         uint64_t failed_shard;
         struct job_id_row *rows; /* sorted; their results follow in the same allocation */
-        size_t n_rows, n_pending, n_questions;
-        struct question questions[];
+        size_t n_rows, n_pending, n_questions, n_allocated;
+        struct question questions[] _counted_by_(n_allocated);
 };
 
 static struct job_id_row row_of(const struct job_key *key) {
@@ -356,6 +356,7 @@ static int inquire(struct request *r,
                 .leaves_marks = r->id_inquiry != NULL,
                 .rows = TAKE_PTR(rows),
                 .n_pending = 1,
+                .n_allocated = shards.n,
         };
         for (size_t i = 0; i < n; i++)
                 if (is_open(claims + i))

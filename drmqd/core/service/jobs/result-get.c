@@ -44,7 +44,7 @@ struct search {
                 n_wanted; /* not 0: the response may have the results of this many jobs, from offset on */
         le64_t neighbors[RESULT_BLOCK]; /* offsets of other jobs that have a result */
         size_t n_neighbors;
-        size_t at, n_places;
+        size_t at, n_places, n_allocated;
         struct place {
                 uint64_t partition_id;
                 uint64_t first, end; /* the offsets that are searched next, downwards */
@@ -53,7 +53,7 @@ struct search {
                 uint64_t group; /* job_group_hash() of the group whose letters it has; 0: results */
                 bool is_hidden; /* the client is denied that group, so it gets no error text */
                 bool lacks_right; /* on that group; see shows_error() */
-        } places[];
+        } places[] _counted_by_(n_allocated);
 };
 
 static void search_go_on(struct job_call *call);
@@ -438,6 +438,7 @@ static bool add_places(struct job_call *call,
         if (!x)
                 return false;
         call->extra = x;
+        x->n_allocated = x->n_places + t->n_partitions;
         for (uint32_t i = 0; i < t->n_partitions; i++) {
                 const struct partition *p =
                         state_partition(call->shard->state,

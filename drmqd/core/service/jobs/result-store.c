@@ -59,7 +59,7 @@ struct result_store {
                 const void *step;
                 size_t step_size;
                 uint64_t step_target; /* like target */
-        } items[];
+        } items[] _counted_by_(n);
 };
 
 static void free_batches(struct result_store *x) {
