@@ -141,7 +141,6 @@ export class App {
     this.#idsPerTask = idsPerTask;
     this.#client = new Client(options, true);
     this.#onDead = new OnDead(this.#client, this.#codec, this.#prefixOf);
-    this.#client.taskQueues = this.#queues;
   }
 
   /**
@@ -198,7 +197,10 @@ export class App {
   ): Task<Args, Result> {
     if (typeof name !== "string" || !name) throw new TypeError("A task needs a name");
     this.#client.message({ ...options, data: null }); // so that a wrong option fails now
-    for (const one of this.#queuesOf(queue)) this.#queues.add(one);
+    for (const one of this.#queuesOf(queue)) {
+      this.#queues.add(one);
+      this.#client.taskQueues.add(one);
+    }
     const performer = () => (this.#tasks.has(name) ? this.#performer : undefined);
     return new Task(
       {

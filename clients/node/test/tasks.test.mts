@@ -59,6 +59,12 @@ describe("tasks", { concurrency: 4 }, () => {
     assert.equal(await charge.job(7).result(wait), "new 7");
   });
 
+  it("can be sent again after their cancellation", async () => {
+    const task = new App("again").declare("remind").options({ id: "7", delay: "1h" });
+    assert.equal(await (await task.send()).cancel(), true);
+    assert.deepEqual([(await task.send()).duplicate, (await task.send()).duplicate], [false, true]);
+  });
+
   it("wait for a result only as long as they are asked to", async (t) => {
     const server = createServer((socket) => socket.destroy());
     t.after(() => server.close());

@@ -259,7 +259,11 @@ class Task[**P, R]:
     def _stored_id(self, id: Id | None) -> str | None:
         if id is None:
             return None
-        return f"{self.name}:{id}" if self.app._ids_per_task and id != "" else as_text(id)
+        try:
+            text = as_text(id)
+        except TypeError:  # str() may give different objects the same text, or an address
+            raise TypeError(f"An id must be a str, an int or a UUID, not {type(id).__name__}") from None
+        return f"{self.name}:{id}" if self.app._ids_per_task and id != "" else text
 
     def _check_arguments(self, args: Sequence[Any], kwargs: dict[str, Any]) -> None:
         try:
@@ -362,6 +366,7 @@ class Task[**P, R]:
             return [replace(row, _commit=commit) for row in rows] if self.app._follows_transactions else rows
         options = self._send_options()
         new = [NewJob(data, **options) for data in jobs]
+        self.app.queue(self.queue)._has_tasks = lambda: True  # without QUEUES, Django's app cannot know that
         if self._waits_for_commit():
             return self.app._send_after_commit(replace(self.job("0:0"), _task=self.name), self.name, new)
         sent = self.app.queue(self.queue)._send(self.name, new)

@@ -25,6 +25,12 @@ def test_wrong_options_fail_at_once(drmq_capture: Capture) -> None:
             drmq.Snooze(wrong)
 
 
+def test_a_job_can_be_sent_again_after_its_cancellation(drmq_node: TemporaryNode) -> None:
+    task = drmq.App("shop").task(name="remind")(lambda: None).options(id=7, delay="1h")
+    assert task.send().cancel()
+    assert [task.send().duplicate, task.send().duplicate] == [False, True]
+
+
 def test_a_capture_and_a_process_pool_pass_a_snooze_on(drmq_capture: Capture) -> None:
     @drmq.App("tasks").task
     def poll() -> None:

@@ -446,6 +446,8 @@ def test_an_id_can_be_a_number_or_a_uuid(drmq_node: TemporaryNode, ids_per_task:
     app = drmq.App("tasks", ids_per_task=ids_per_task)
     echo = app.task(name="echo", keep_result="1h")(lambda value: value)
     chain = app.task(name="chain", keep_result="1h")(lambda: echo.options(id=5).chain(5))
+    with pytest.raises(TypeError, match="An id must be a str, an int or a UUID, not object"):
+        echo.options(id=object())  # type: ignore[arg-type]
     with app.worker():
         for id in 0, 77, uuid4():
             sent = echo.options(id=id).send(id)

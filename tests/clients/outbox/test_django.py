@@ -155,6 +155,12 @@ def test_a_manual_transaction_needs_the_outbox(site, drmq_node, block):
     assert task.send(5).id == "0:2"
 
 
+def test_a_new_queue_gets_a_guess_although_no_queues_are_listed(site, drmq_node):
+    backend = drmq.django.Backend("any", {"QUEUES": []})
+    backend.enqueue(site.double, [1], {})
+    assert backend.app.queue("default")._request("GET", "/topics/default")["guessed_group"] == "workers"
+
+
 def test_a_subclass_keeps_its_task_class(site):
     class Own(drmq.django.Backend):
         task_class = object

@@ -394,6 +394,16 @@ def test_a_new_row_takes_the_id_of_a_cancelled_job(forwarder, sql):
 
 
 @on("postgres")
+def test_a_new_queue_of_another_apps_tasks_gets_a_guess(forwarder, sql):
+    insert(sql, "other", '{"args": [], "task": "t"}')
+    insert(sql, "plain", '"task"')
+    forwarder()
+    drained(sql)
+    described = (json.loads(tool(f"drmqctl topics describe {queue} --json")) for queue in ("other", "plain"))
+    assert [topic["guessed_group"] for topic in described] == ["workers", None]
+
+
+@on("postgres")
 def test_a_deleted_queue_comes_back_with_its_policy(forwarder, sql):
     insert(sql, "q", "first")
     forwarder()

@@ -165,8 +165,8 @@ export class Client {
   longPolls = 0;
   /** The queues for which this process has workers, so that it knows their group. */
   readonly served = new Set<string>();
-  /** The queues of an App's tasks. A new one without a declared group gets a guessed one. */
-  taskQueues: ReadonlySet<string> = new Set();
+  /** The queues that are known to get tasks. A new one without a declared group gets a guessed one. */
+  readonly taskQueues = new Set<string>();
   readonly #resultGroup?: string;
   readonly timeout: number;
   readonly #own: ReturnType<typeof connect>;

@@ -63,6 +63,15 @@ const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 /** A row's key lets it replace a job, or take the id of a cancelled one, but only once. */
 const needsKey = (row: Row) => row.replaces || (row.hasChosenId && !row.untilFinished);
 
+function taskOf(data: string): string | undefined {
+  try {
+    const task: unknown = data.includes('"task"') && JSON.parse(data).task;
+    return typeof task === "string" ? task : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 /** JSON.parse would round a large id, so such numbers become strings. No other option can be so large. */
 function parseOptions(text: string): Record<string, never> {
   return JSON.parse(
@@ -429,8 +438,8 @@ export class Forwarder {
     const seen = new Set<string>();
     for (const { queue, data, jobId, duplicateOf } of rows) {
       if (!duplicateOf) continue;
-      const task: unknown = await (async () => JSON.parse(data).task)().catch(() => undefined);
-      if (typeof task !== "string") continue;
+      const task = taskOf(data);
+      if (task === undefined) continue;
       const key = `${queue} ${duplicateOf} ${task}`;
       if (seen.has(key)) continue;
       seen.add(key);
@@ -477,6 +486,8 @@ export class Forwarder {
   async #forward(database: Database, name: Raw, rows: Row[]): Promise<void> {
     const begin = performance.now();
     const batches: Row[][] = [];
+    const { taskQueues } = this.client;
+    if (!taskQueues.has(name) && taskOf(rows[0].data)) taskQueues.add(name); // the task may belong to another App
     try {
       // The topic may have been deleted.
       if (!this.#created.has(name) || rows.some((row) => row.sentMs)) await this.#create(name);

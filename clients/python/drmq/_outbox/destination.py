@@ -13,6 +13,7 @@ class Destination(Protocol):
     _seconds: float
     _result_group: str | None
     _created_on: Gateway | None
+    _has_tasks: Callable[[], bool]
 
     @property
     def _gateway(self) -> Gateway: ...

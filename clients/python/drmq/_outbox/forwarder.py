@@ -28,7 +28,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from .._base.errors import GatewayError
+from .._base.errors import GatewayError, JobNotFound
 from .._base.gateway import backoff
 from .._base.log import log
 from .._base.values import encode
@@ -98,6 +98,12 @@ class Row:
         except AttributeError, RecursionError, TypeError, ValueError:
             self.hold("The options must be a JSON object, and the data must be text in UTF-8")
         return not self.error
+
+    def task(self) -> str | None:
+        with contextlib.suppress(AttributeError, RecursionError, ValueError):
+            if b'"task"' in self.data and isinstance(name := json.loads(self.data).get("task"), str):
+                return name
+        return None
 
     def hold(self, error: object) -> None:
         self.error, self.due_ms = one_line(error), None
@@ -362,9 +368,10 @@ class Forwarder:
     def _warn_of_other_tasks(self, rows: list[Row]) -> None:
         owners: dict[tuple[bytes, str], str | None] = {}
         for row in rows:
-            with contextlib.suppress(LookupError, RecursionError, TypeError, ValueError):  # it is not a task
-                task, job = json.loads(row.data)["task"], (row.queue, str(row.duplicate_of))
-                if job not in owners:
+            if not (task := row.task()):
+                continue
+            with contextlib.suppress(JobNotFound):
+                if (job := (row.queue, str(row.duplicate_of))) not in owners:
                     owners[job] = self._queue(row.queue).job(job[1]).info().task
                 if owners[job] not in (None, task):
                     log.warning(
@@ -401,6 +408,8 @@ class Forwarder:
         begin, ready = time.monotonic(), list[Row]()
         try:
             queue = self._queue(name)
+            if not queue._has_tasks() and rows[0].task():  # the task may belong to another app
+                queue._has_tasks = lambda: True
             if any(row.sent_ms for row in rows):
                 queue._created_on = None  # the topic may have been deleted
             else:
