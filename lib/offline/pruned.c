@@ -58,7 +58,7 @@ static int write_evictions(const struct store *store,
                            struct catalog *catalog,
                            struct byte_writer *w) {
         _cleanup_(mem_freep) struct cold_extent *ranges =
-                new (struct cold_extent, s->partitions.n_nodes + 1);
+                new(struct cold_extent, s->partitions.n_nodes + 1);
         size_t n_ranges = 0;
 
         if (!ranges)

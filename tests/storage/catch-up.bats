@@ -87,6 +87,8 @@ lines() { seq -f "$1-%.0f-$(printf %01000d 0)" "$2" "$3"; } # TOPIC FIRST LAST
         run -7 drmq-snapshot create --dir "$data" --to "$archive"
         run -7 drmq-snapshot restore "$archive" --data-dir "$cluster/restored"
         [[ $output == *'Shard 1 was catching up on a full disk'* && $output == *'tiered/0: offsets 0 to '*'only in cold storage'* ]]
+        run drmq-snapshot restore "$archive" --from-bucket "$url" --data-dir "$cluster/merged"
+        [[ $output == *Restored* && $output != *tiered/0* ]]
 
         run -1 drmq-recv --dir "$data" tiered -e
         [[ $output == *'in cold storage, which --dir cannot read'* && $output == *'Shard 1 was catching up on a full disk'* ]]
@@ -99,6 +101,7 @@ lines() { seq -f "$1-%.0f-$(printf %01000d 0)" "$2" "$3"; } # TOPIC FIRST LAST
         run ! is_pruned
         cluster_node_start 3
         DRMQ_BROKERS=$(cluster_address 3)
+        export DRMQ_BROKERS
         all_of tiered | cmp - <(lines tiered 1 2000)
         [ "$(all_of kept)" = kept-message ]
         drmq-send moved next

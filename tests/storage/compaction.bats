@@ -167,6 +167,32 @@ holds() { # TEXT TOPIC [OPTION OF drmq-recv]...
         done
 }
 
+@test "a topic that is compacted alone keeps its tombstone for an offline replica, and leaves the other topic for later" {
+        cluster_start 3 --set log.clean_within=1s --set log.lag_bytes=1M
+        drmqctl topics create prices --cleanup compact --tombstone-retention 1s
+        drmqctl topics create table --cleanup compact
+        drmq-send prices -K : gone:1 kept:1
+        seq -f '%.0f:value' 1000 | drmq-send table -K :
+        drmqctl clean --wait
+        leader=$(cluster_leader 1)
+        away=$(cluster_follower 1)
+        other=$((6 - leader - away)) # the leader keeps its log for the offline replica, and compacts later
+        cluster_kill "$away"
+
+        drmq-send table -k 1 newer
+        drmq-send prices -k gone --tombstone
+        for offset in 3 4; do
+                drmq-send prices -k kept "$offset"
+                wait_until holds $'2 gone:\n'"$offset kept:$offset" prices --read-from "$other"
+        done
+
+        cluster_node_start "$away"
+        for node in 1 2 3; do
+                wait_until holds '4 kept:4' prices --read-from "$node"
+                [ "$(all_of table --read-from "$node" | wc -l)" -eq 1001 ]
+        done
+}
+
 @test "messages from before a topic was compacted stay if they have no key" {
         cluster_start 1
         drmq-send mixed bare

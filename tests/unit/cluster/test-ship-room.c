@@ -119,7 +119,14 @@ static void end_caught_up(struct scene *x) {
         ASSERT_EQ(shard_log_store(replica(x->small)->log)->pruned_index, 0);
         ASSERT_FALSE(shard_is_damaged(replica(x->small)));
         connect_to(x, x->small, &c);
-        ASSERT_EQ(broker_client_read(&c, x->id, x->first_offset), x->next_offset - x->first_offset);
+        for (uint64_t offset = x->first_offset; offset < x->next_offset; offset++) {
+                _cleanup_(broker_reply_freep) struct broker_reply *r =
+                        broker_client_wait(&c, broker_client_send_fetch(&c, x->id, offset, 0, 1));
+
+                /* A removed message would be an empty batch. */
+                ASSERT_EQ(broker_reply_count(r, x->id, offset), 1);
+                ASSERT_GT(r->frame.body.size, MIB / BATCHES_PER_MIB / 2);
+        }
         broker_client_end(&c);
         cluster_fixture_done(&x->f);
 }
@@ -174,14 +181,15 @@ static bool is_unpruned(const struct scene *x) {
         return replica(x->small) && shard_log_store(replica(x->small)->log)->pruned_index == 0;
 }
 
-/* R5. The replica is given a purge that only the leader's memory had, and then that leader fails. */
+/* R5. The replica is given a purge that only the leader's memory had, and then that leader fails. With some
+ * seeds the replica is elected. */
 TEST(a_replica_that_has_carried_out_a_lost_purge_is_replaced, .timeout_sec = 120) {
-        for (unsigned restarts = 0; restarts < 2; restarts++) {
+        for (unsigned i = 0; i < 6; i++) {
                 _cleanup_(store_rules_done) struct store_rules rules = {};
                 const struct state *state;
                 struct scene x;
 
-                begin(&x, 5, 0);
+                begin(&x, 5 + i, 0);
                 produce(&x, 6);
                 purge_but(&x, 5);
                 cluster_fixture_run(&x.f, 10 * USEC_PER_SEC);
@@ -190,7 +198,7 @@ TEST(a_replica_that_has_carried_out_a_lost_purge_is_replaced, .timeout_sec = 120
                 ASSERT_OK(store_rules_add_range(&rules, 0, x.next_offset));
                 cleaner_prune(replica(x.small)->cleaner, &rules, state->index + 1, state->term);
                 ASSERT_TRUE(comes_to(&x, is_pruned));
-                if (restarts)
+                if (i == 0)
                         sim_server_end(x.small, /* power_cut= */ true, 10 * USEC_PER_SEC);
                 sim_server_end(leader(&x, SHARD_FIRST), /* power_cut= */ true, USEC_PER_SEC);
                 ASSERT_TRUE(comes_to(&x, is_unpruned));
