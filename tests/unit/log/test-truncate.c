@@ -576,7 +576,7 @@ TEST(what_is_damaged_in_front_of_the_cut_does_not_hide_it) {
         log_fixture_init(&f, 1);
         ASSERT_OK(log_fixture_open(&f));
         ASSERT_OK(log_fixture_write(&f, 7));
-        shard_log_roll(f.log);
+        ASSERT_OK(shard_log_roll(f.log));
         sim_disk_run_jobs(f.disk);
         ASSERT_OK(log_fixture_write(&f, 7));
         ASSERT_EQ(shard_log_n_segments(f.log), 2);

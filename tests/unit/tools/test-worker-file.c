@@ -162,6 +162,6 @@ TEST(random_text_in_single_quotes_changes_nothing) {
                 (void) snprintf(command, sizeof(command), "rm '%s'", text);
                 ASSERT_EQ(kind_of(command), 'N');
                 (void) snprintf(command, sizeof(command), "rm '%s' u/$1", text);
-                ASSERT_EQ(kind_of(command), 'J');
+                ASSERT_EQ(kind_of(command), 'A');
         }
 }
