@@ -60,7 +60,7 @@ has_split() { [ "$(drmqctl topics describe moved --json | jq '[.. | .shard? // e
 is_evicted() { ! grep -rq tiered-1- "$cluster"/[12]/data; }
 lines() { seq -f "$1-%.0f-$(printf %01000d 0)" "$2" "$3"; } # TOPIC FIRST LAST
 
-@test "a replica that has freed evicted and moved messages is recovered, with the bucket or with a report of the loss" {
+@test "a replica that has freed evicted and moved messages catches up, or is recovered with the bucket or a report of the loss" {
         local url=file://$cluster/bucket data=$cluster/3/data archive=$cluster/copy.tar.zst name node
 
         drmqctl topics create kept moved events --partitions 1
@@ -80,8 +80,18 @@ lines() { seq -f "$1-%.0f-$(printf %01000d 0)" "$2" "$3"; } # TOPIC FIRST LAST
         cluster_until 60 has_split
         cluster_node_start 3
         cluster_until 60 has_freed
-        for node in 3 2 1; do cluster_kill "$node"; done
+        cluster_kill 3
         rm "$data/ballast"
+        cp -a "$data" "$cluster/pruned"
+        cluster_node_start 3
+        cluster_wait_healthy 60
+        all_of tiered --read-from 3 | cmp - <(lines tiered 1 2100)
+        all_of moved --read-from 3 | cmp - <(lines moved 1 14000)
+
+        # The other nodes are lost before it has caught up.
+        for node in 3 2 1; do cluster_kill "$node"; done
+        find "$data" -mindepth 1 -delete
+        cp -a "$cluster/pruned/." "$data"
 
         # The exit status is 7 because the archive lacks the new shard.
         run -7 drmq-snapshot create --dir "$data" --to "$archive"
