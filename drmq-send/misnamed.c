@@ -44,6 +44,8 @@ static const char *field_like(const char *name) {
 static bool
 explain(const char *name, const struct program *program, char why[static MISNAMED_TEXT_MAX]) {
         const char *field = field_like(name);
+        /* HTTP and the outbox have their own name for one option. */
+        const char *option = is_alike(name, "dedup_until") ? "until-finished" : name;
 
         if (field && !streq(name, field))
                 return snprintf(
@@ -53,7 +55,7 @@ explain(const char *name, const struct program *program, char why[static MISNAME
                                name,
                                field) > 0;
         for (size_t i = 0; !field && i < program->n_options; i++)
-                if (is_alike(name, program->options[i].name))
+                if (is_alike(option, program->options[i].name))
                         return snprintf(
                                        why,
                                        MISNAMED_TEXT_MAX,

@@ -91,6 +91,7 @@ send_within() { # MEGABYTES
 "task":"t"|option --task
 "keep_result":"1h"|option --keep-result
 "untilFinished":true|option --until-finished
+"dedup_until":"finished"|option --until-finished
 "tombstone":true|option --tombstone
 "replace":true|needs the field "dedup_id"
 "max_wait_ms":5|needs the field "dedup_id"
