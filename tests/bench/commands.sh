@@ -13,6 +13,7 @@ record_version xargs "$(xargs --version | awk 'NR == 1 { print $NF }')"
 start_node node
 seq "$messages" >"$work/input"
 
+# shellcheck disable=SC2016 # the command's own shell expands its argument
 turn() { # SIDE
         case $1 in
         DRMQ) drmq-send "jobs-$round" && drmq-recv "jobs-$round" -g workers -P 4 -e --feed arg --exec ': "$1"' ;;

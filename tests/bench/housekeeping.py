@@ -93,7 +93,7 @@ def fill(node: Node, megabytes: int) -> None:
         for name in SMALL_TOPICS:
             node.run(f"drmq-send {name} -K :", keyed(range(step, KEYS if name != "failing" else 2 * STEPS, STEPS)))
     node.run("drmqctl groups alter workers --breaker off; "
-                 "drmq-recv failing -g workers -e --no-check --exec 'exit 100'; "
+             "drmq-recv failing -g workers -e --no-check --exec 'exit 100'; "
              "drmq-recv events -g reader -n 100; drmqctl cold flush --wait --timeout 15min")
 
 

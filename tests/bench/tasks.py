@@ -46,8 +46,10 @@ def measure(tree, command):
     with tempfile.TemporaryDirectory() as directory, TemporaryNode("--set=log.segment_size=64M") as node:
         subprocess.run(["esbuild", *tree.glob("clients/node/src/**/*.ts"), "--format=cjs", "--platform=node",
                         "--target=node26", "--log-level=error", f"--outdir={directory}"], check=True)
-        Path(directory, "app.py").write_text('import drmq\n(app := drmq.App(queue="tasks")).task(name="shop.empty")(lambda: None)')
-        Path(directory, "app.cjs").write_text('(exports.app = new (require("./").App)({ queue: "tasks" })).task("shop.empty", () => {});')
+        Path(directory, "app.py").write_text(
+            'import drmq\n(app := drmq.App(queue="tasks")).task(name="shop.empty")(lambda: None)')
+        Path(directory, "app.cjs").write_text(
+            '(exports.app = new (require("./").App)({ queue: "tasks" })).task("shop.empty", () => {});')
         node.queue("tasks")._create()
         variables = os.environ | {"DRMQ_URL": node.url, "PYTHONPATH": f"{tree}/clients/python"}
         with subprocess.Popen([*command, "--processes=2"], cwd=directory, env=variables,

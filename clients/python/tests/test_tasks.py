@@ -529,7 +529,9 @@ def test_a_position_gives_no_job_of_another_task(app: drmq.App) -> None:
         other = export.job(sent.id)
         for call in other.status, other.info, other.cancel, lambda: other.result(WAIT), other.result_async:
             with pytest.raises(drmq.NoResult, match="belongs to task payslip"):
-                asyncio.run(value) if asyncio.iscoroutine(value := call()) else None  # type: ignore[no-untyped-call, unused-ignore]
+                value = call()  # type: ignore[no-untyped-call, unused-ignore]
+                if asyncio.iscoroutine(value):
+                    asyncio.run(value)
 
     export, payslip = (app.task(name=name, keep_result="1h")(lambda: 7) for name in ("export", "payslip"))
     sent = payslip.send()

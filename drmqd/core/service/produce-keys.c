@@ -3,6 +3,7 @@
 
 #include "auth/hmac.h"
 #include "base/alloc.h"
+#include "base/bug.h"
 #include "batch/task-name.h"
 #include "base/crc32c.h"
 #include "base/text/job-result.h"
@@ -651,6 +652,8 @@ static void hold_by_ended(struct produce_keys *ks, size_t i, struct shard *s) {
         struct id_claim *claim = ks->claims + i;
         struct known_id known;
 
+        if (BUG(FORGET_IDS)) /* the record of the job would hide that its key is lost */
+                return;
         if (claim->is_held || job->rank == 0 || (!claim->asks_others && !ks->is_placed) ||
             (ks->takes_id ? job->rank >= RANK_ABANDONED
                           : produce_keys_is_known(ks, i, s, shard_append_time_ms(s), &known)))

@@ -20,6 +20,7 @@ teardown() {
 
 has() { drmqctl schedules list "$t" --json | jq -e "$1" >/dev/null; }
 has_notice() { drmqctl status --json | jq -e "any(.problems[]; .code == \"schedules-skipping\") == $1"; }
+# shellcheck disable=SC2120 # jobs_fail passes arguments
 work() { timeout 60 drmq-recv "$t" -g workers -n 1 "$@"; }
 is_held() {
         run -1 drmqctl schedules run "$t"

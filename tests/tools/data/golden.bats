@@ -647,7 +647,7 @@ serves_store() { # NODE
         tar -C "$dir" -xzf "$golden/abandoned-ids/stopped.tar.gz"
         drmqctl log verify "$dir/data"
         as_of "$dir/data" start_drmqd_as abandoned
-        for id in cancelled expired done; do drmq-send -b "unix:$dir/socket" jobs --id $id $id; done
+        for id in cancelled expired 'done'; do drmq-send -b "unix:$dir/socket" jobs --id $id $id; done
         stored=$(timeout 60 drmq-recv -b "unix:$dir/socket" jobs -g g -e | xargs)
         stop_drmqd abandoned
         [ "$stored" = "cancelled expired" ]
