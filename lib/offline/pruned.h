@@ -18,9 +18,9 @@ struct state;
 struct store;
 
 /* I2. It follows "Shard N ". */
-#define PRUNED_WARNING                                                                                              \
-        "was catching up on a full disk, so it lacks messages that its leader had deleted, moved to cold storage, " \
-        "or moved to another shard. Use another node's data if you can"
+#define PRUNED_WARNING                                                                                       \
+        "was catching up on a full disk, so it lacks messages that its leader had deleted, compacted away, " \
+        "moved to cold storage, or moved to another shard. Use another node's data if you can"
 
 /* Whether @store has evicted messages for which @s, the state at the end of its log, lists no objects. */
 bool pruned_has_unlisted(const struct store *store, const struct state *s);

@@ -123,3 +123,61 @@ lines() { seq -f "$1-%.0f-$(printf %01000d 0)" "$2" "$3"; } # TOPIC FIRST LAST
         cluster_kill 3 TERM
         run -7 drmqctl log verify "$data" # it cannot read the bucket
 }
+
+# Writes a random share of 24,000 keys, with values of 1 KB. The file "sent" gets them too.
+update() { # PERCENT
+        awk -v share="$1" 'BEGIN { srand(share) } { line[NR] = $0 }
+                END { for (i = 0; i < 24000; i++) if (rand() * 100 < share) print i ":" share line[i % NR + 1] }' "$cluster/lines" |
+                tee -a "$cluster/sent" | drmq-send table -K : --compress none
+}
+# All three replicas have the same entries. The status may also warn of the nearly full disk.
+is_level() {
+        { drmqctl status || true; } |
+                awk -F'\t' '$1 == 1 && $4 == "yes" && $5 ~ /^(leader|replicate)$/ && ++n[$7] == 3 { found = 1 } END { exit !found }'
+}
+latest() { awk -F: '{ last[$1] = $2 } END { for (k in last) if (last[k] != "") print k, last[k] }' | sort | sha256sum; }
+has_table() { [ "$(timeout 60 drmq-recv table -e --read-from 3 -f '%k:%v\n' | latest)" = "$(latest <"$cluster/sent")" ]; }
+
+@test "a node whose disk is over half full returns after the keys of a table were overwritten" {
+        mount -o remount,size=32M "$cluster/3/data"
+        drmqctl topics create table --partitions 1 --cleanup compact
+        update 100
+        for share in 30 101; do
+                cluster_until 60 is_level
+                drmqctl clean --wait
+                cluster_kill 3
+                update "$share"
+                cluster_node_start 3
+                cluster_until 90 is_level
+                has_table
+        done
+        grep 'No space left' "$cluster/3/log"
+}
+
+@test "a node that is back from an old image keeps its table, although tombstones were dropped" {
+        drmqctl topics create table --partitions 1 --cleanup compact --tombstone-retention 1s
+        update 100
+        cluster_until 60 is_level
+        drmqctl clean --wait
+        cluster_kill 3 TERM
+        cp -a "$cluster/3/data/shard-1" "$cluster/image"
+        cluster_node_start 3
+        cluster_until 60 is_level
+
+        for key in 5 12000 23000; do
+                drmq-send table -k "$key" --tombstone
+                echo "$key:" >>"$cluster/sent"
+        done
+        echo 0:last | tee -a "$cluster/sent" | drmq-send table -K :
+        has_no_tombstones() { [ "$(drmq-recv table -e --read-from "$1" -f '%k\n' | wc -l)" -eq 23997 ]; }
+        for node in 1 2; do cluster_until 60 has_no_tombstones "$node"; done
+        cluster_kill 3 TERM
+        rm -r "$cluster/3/data/shard-1"
+        cp -a "$cluster/image" "$cluster/3/data/shard-1"
+        update 1
+        drmqctl clean --wait || true # node 3 is down
+        cluster_node_start 3
+        cluster_until 90 is_level
+        has_table
+        grep 'No space left' "$cluster/3/log"
+}

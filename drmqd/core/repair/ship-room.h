@@ -8,8 +8,10 @@
  *
  *     replica                                              leader
  *     CATCH_UP_OPEN wants_deletions, missing bytes    ->   cleans, if its files have that much to spare
- *                                                     <-   the deletions up to its last applied entry, D
+ *       and the offsets of one pack                   <-   the deletions up to its last applied entry, D,
+ *                                                          and the gaps that compaction has left at those offsets
  *
+ * The entries up to D have superseded what was in those gaps (log/store/gaps.h), so it counts as deleted.
  * The replica is "pruned" from the first manifest that relies on those deletions until it has applied D.
  *
  *  R1  D is committed, so only messages that are deleted for good are removed. The log's end, the state, the term and
@@ -26,8 +28,6 @@
 
 #include "drmqd/core/conn/request.h"
 
-#define FEATURE_LEVEL_PRUNING 15u
-
 struct ship_room;
 
 /* One for each replica. Returns NULL without memory. */
@@ -38,6 +38,8 @@ struct ship_room *ship_room_free(struct ship_room *m);
 void ship_room_on_stalled(struct ship_room *m);
 /* The disk has no room for @n_bytes of the leader's files. 0: no files wait any more. */
 void ship_room_on_files(struct ship_room *m, uint64_t n_bytes);
+/* A transfer begins. It holds the replica's packs, so no gaps are requested until ship_room_on_files(). */
+void ship_room_on_attempt(struct ship_room *m);
 /* Whether the files that did not fit would fit now. */
 bool ship_room_has_come(const struct ship_room *m);
 /* By how much the replica must grow before it has caught up; 0 if it does not wait for room. */
@@ -45,5 +47,8 @@ uint64_t ship_room_needed_bytes(const struct ship_room *m);
 /* How much the disk of @s lacks for @n_bytes and the reserve. */
 uint64_t ship_room_missing_bytes(const struct broker *b, const struct shard *s, uint64_t n_bytes);
 
-/* The leader's side. */
-void ship_room_answer(struct request *r, const Drmq__Proto__CatchUpOpenRequest *q);
+/* The leader's side. @needs_files: the replica that asks is not sent entries. */
+void ship_room_answer(struct ship_room *m,
+                      struct request *r,
+                      const Drmq__Proto__CatchUpOpenRequest *q,
+                      bool needs_files);

@@ -395,6 +395,7 @@ static void receipt_failed(struct receipt *c, int error, const char *what) {
         if (error == -EBADMSG)
                 receipt_note_damage(c);
         if (lacks_room) {
+                c->replaces_store = false; /* pruning also removes what prevents the mix */
                 c->awaits_room = !ship_room_has_come(c->room);
                 c->pause_usec = MIN(MAX(2 * c->pause_usec, ROOM_USEC), ROOM_USEC_MAX);
                 c->retry_usec = usec_add(io_now(b->io), c->pause_usec);
@@ -520,6 +521,7 @@ static int receipt_begin(struct receipt *c, struct shard *s) {
         if (c->awaits_room && ship_room_has_come(c->room))
                 c->pause_usec = 0;
         c->is_done = c->awaits_room = false;
+        ship_room_on_attempt(c->room);
         c->n_bytes = 0;
         c->begun_usec = io_now(b->io);
         return ship_sink_new(
@@ -747,7 +749,19 @@ void handle_catch_up_open(struct request *r) {
         if (!request_unpack(r, &drmq__proto__catch_up_open_request__descriptor, (void **) &q))
                 return;
         if (q->wants_deletions) {
-                ship_room_answer(r, q);
+                const struct ships *ships = r->broker->ships;
+                const struct receipt *c = receipt_find(ships, q->shard);
+
+                if (c)
+                        ship_room_answer(
+                                c->room,
+                                r,
+                                q,
+                                offer_find(ships, q->shard, r->peer_node_id, r->peer_incarnation));
+                else
+                        request_fail(r,
+                                     DRMQ_ERROR_NOT_LEADER,
+                                     "This node is not the leader of the shard");
                 return;
         }
         ship_source_open(r->broker->ships->source,

@@ -280,7 +280,9 @@ static bool shard_append_arrived(struct shard *s) {
                 int r;
 
                 (void) entry_size(&p->entry, &n_bytes); /* it was that long when it came */
-                r = shard_append(s, p, /* is_ours= */ false);
+                r = entry_has_messages(&p->entry) && cleaner_keeps_reserve(s->cleaner)
+                            ? -ENOSPC
+                            : shard_append(s, p, /* is_ours= */ false);
                 if (r == -ENOSPC)
                         shard_yield(s);
                 if (r == -ENOSPC && s->events->on_stalled)

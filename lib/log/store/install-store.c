@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "log/install.h"
 #include "log/segments/segment.h"
+#include "log/store/gaps.h"
 #include "log/store/store-rewrite.h"
 
 struct building {
@@ -195,6 +196,17 @@ static uint64_t kept_next_offset(const struct building *b, const struct store_pa
         return e ? e->next_offset : 0;
 }
 
+static bool
+mix(const struct building *b, struct store_partition *sent, struct store_partition own) {
+        if (!store_partition_may_mix(sent, &own))
+                own.compacted_offset = gaps_current_offset(b->own, &own);
+        if (!store_partition_may_mix(sent, &own))
+                return false;
+
+        store_partition_mix(sent, &own);
+        return true;
+}
+
 static int merge_partitions(struct building *b, bool has_sent) {
         for (size_t i = 0; i < b->own->n_partitions; i++) {
                 const struct store_partition *own = b->own->partitions + i;
@@ -211,9 +223,7 @@ static int merge_partitions(struct building *b, bool has_sent) {
                 if (!is_mixed) {
                         p->compacted_offset = MIN(own->compacted_offset, p->next_offset);
                         p->tombstone_offset = MIN(own->tombstone_offset, p->next_offset);
-                } else if (store_partition_may_mix(p, own))
-                        store_partition_mix(p, own);
-                else
+                } else if (!mix(b, p, *own))
                         return -EXDEV;
         }
         return 0;

@@ -97,6 +97,10 @@ int store_rules_encode(const struct store_rules *rules, size_t max_bytes, struct
                 byte_writer_uleb(w, rule->purge_offset);
                 byte_writer_uleb(w, rule->evicted_offset);
                 byte_writer_uleb(w, rule->thins_batches);
+                byte_writer_uleb(w, rule->compacted_offset);
+                byte_writer_uleb(w, rule->tombstone_offset);
+                byte_writer_uleb(w, rule->compared.first);
+                byte_writer_uleb(w, rule->compared.end);
                 byte_writer_uleb(w, n);
                 for (size_t k = 0; k < n; k++) {
                         const struct store_range *r =
@@ -113,16 +117,24 @@ int store_rules_encode(const struct store_rules *rules, size_t max_bytes, struct
 static int decode_rule(struct byte_reader *b, struct store_rules *rules) {
         const uint64_t id = byte_reader_uleb(b), purge_offset = byte_reader_uleb(b);
         uint64_t end = byte_reader_uleb(b);
-        const uint64_t thins_batches = byte_reader_uleb(b), n = byte_reader_uleb(b);
+        const uint64_t thins_batches = byte_reader_uleb(b);
+        const uint64_t compacted = byte_reader_uleb(b), tombstone = byte_reader_uleb(b);
+        const uint64_t compared_first = byte_reader_uleb(b), compared_end = byte_reader_uleb(b);
+        const uint64_t n = byte_reader_uleb(b);
+        struct store_rule *rule;
 
-        if (b->failed || thins_batches > 1 ||
+        if (b->failed || thins_batches > 1 || compared_first > compared_end ||
             (rules->n_rules > 0 && id <= rules->rules[rules->n_rules - 1].partition_id))
                 return -EBADMSG;
         if (store_rules_add_partition(rules, id, purge_offset) < 0 ||
             store_rules_add_evicted(rules, end) < 0)
                 return -ENOMEM;
 
-        rules->rules[rules->n_rules - 1].thins_batches = thins_batches;
+        rule = rules->rules + rules->n_rules - 1;
+        rule->thins_batches = thins_batches;
+        rule->compacted_offset = compacted;
+        rule->tombstone_offset = tombstone;
+        rule->compared = (struct store_range){ compared_first, compared_end };
         for (uint64_t i = 0; i < n; i++) {
                 const uint64_t first = end + byte_reader_uleb(b);
                 const uint64_t next_end = first + byte_reader_uleb(b);

@@ -23,6 +23,9 @@ struct store_rule {
         bool thins_batches;     /* see store_rules_thin() */
         uint64_t digest;        /* a sum of hashes, over this rule and those before it */
         size_t first_range, n_ranges; /* its deleted offsets: ascending, and they do not overlap */
+        /* Only between replicas (log/store/gaps.h). The first two are those of the leader's store. */
+        uint64_t compacted_offset, tombstone_offset;
+        struct store_range compared;
 };
 
 /* Zero-initialized is empty. A partition without a rule has been dropped. */

@@ -260,6 +260,7 @@ void store_partition_mix(struct store_partition *to, const struct store_partitio
         to->compacted_offset = MIN(to->compacted_offset, or_untouched(other)->compacted_offset);
         to->tombstone_offset = MAX(to->tombstone_offset, or_untouched(other)->tombstone_offset);
         to->n_mixes++;
+        to->compared_end = to->current_offset = 0;
 }
 
 /* ---- The manifest ---- */
@@ -368,12 +369,11 @@ static int decode_partitions(struct byte_reader *b, uint32_t version, uint32_t n
         for (uint32_t i = 0; i < n; i++) {
                 struct store_partition *p = s->partitions + s->n_partitions++;
 
-                p->id = byte_reader_le64(b);
+                *p = (struct store_partition){ .id = byte_reader_le64(b) };
                 p->next_offset = byte_reader_le64(b);
                 p->compacted_offset = byte_reader_le64(b);
                 p->tombstone_offset = byte_reader_le64(b);
                 p->evicted_offset = version >= MANIFEST_VERSION_EVICTED ? byte_reader_le64(b) : 0;
-                p->n_mixes = 0;
                 if (b->failed || p->next_offset > INT64_MAX || p->evicted_offset > p->next_offset ||
                     (i > 0 && p->id <= p[-1].id))
                         return -EBADMSG;

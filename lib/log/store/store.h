@@ -55,6 +55,10 @@ struct store_partition {
         uint64_t tombstone_offset; /* tombstones below it may have been dropped */
         uint64_t evicted_offset;   /* I5; at most next_offset */
         uint64_t n_mixes;          /* store_partition_mix(); not stored */
+        /* The round of log/store/gaps.h, which is not stored. The offsets below compared_end were compared with a
+         * leader that had compacted at least up to current_offset. */
+        uint64_t compared_end, current_offset;
+        bool has_skipped; /* some messages in its gaps were kept */
 };
 
 struct store {

@@ -41,6 +41,23 @@ static void come_back(struct sim_absentee *a, const struct shard *led, usec_t no
         sim_server_start(a->small);
 }
 
+static void check_gaps(const struct sim_server *s, const struct shard *own) {
+        const struct store *store = shard_log_store(own->log);
+
+        for (size_t i = 0; i < store->n_partitions; i++) {
+                const struct partition *p = state_partition(own->state, store->partitions[i].id);
+
+                if (!p || store->partitions[i].current_offset <= p->next_offset)
+                        continue;
+                sim_checked(s->verdict, "gaps");
+                if (!shard_is_pruned(own))
+                        sim_violation(s->verdict,
+                                      "gaps",
+                                      "%s lacks the values of some keys, but is not pruned",
+                                      s->name);
+        }
+}
+
 static void watch(struct sim_absentee *a, const struct shard *own, usec_t now) {
         struct sim_server *s = a->small;
         struct shard *routed;
@@ -49,6 +66,8 @@ static void watch(struct sim_absentee *a, const struct shard *own, usec_t now) {
         s->has_disk_faults = true;
         sim_disk_set_capacity(s->disk, a->capacity_bytes);
 
+        if (own)
+                check_gaps(s, own);
         if (own && shard_is_pruned(own))
                 MAP_FOREACH(&own->state->partitions, n) {
                         const uint64_t id = CONTAINER_OF(n, struct partition, by_id)->id;

@@ -6,6 +6,7 @@
  * for the old messages or for the new ones, but not for both, and loses power a few times.
  *
  *     fits    it catches up while the senders go on, and serves nothing while it is pruned
+ *     gaps    it counts as pruned while it lacks the successors of the values that it has removed from a compacted topic
  */
 
 #include "base/random.h"

@@ -91,6 +91,7 @@ static const struct sim_checker checkers[] = {
         /* In actors/: nemesis.h, absentee.h, keeper.h, updater.h, timekeeper.h, mirrors.h, owners.h, kafka.h, kafka-group.h, keyed.h */
         { "avoided", "slow-node", false },    /* a slow node is marked, and leads nothing */
         { "fits", "small-disks", false },     /* a replica whose live data fits catches up */
+        { "gaps", "small-disks", false },     /* one that lacks the values of keys is pruned */
         { "deleted", "policies", true },      /* settings and purges delete only what they may */
         { "revived", "policies", true },      /* a deleted message does not come back */
         { "latest", "compaction", true },     /* compaction keeps the latest value of each key */

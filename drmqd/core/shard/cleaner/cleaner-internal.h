@@ -58,8 +58,11 @@ struct cleaner {
         struct store *replaced; /* the store before an installation */
 
         /* cleaner_prune() */
-        struct store_rules leader_rules;
+        struct store_rules leader_rules, leader_gaps;
         uint64_t leader_index, leader_term;
+        struct gap_removal *removal; /* of the current task */
+        usec_t removal_usec;         /* not before, after a failure */
+        bool may_spend_reserve;      /* cleaner_keeps_reserve() */
 
         /* What is due. */
         uint64_t seen_deletions, seen_erasures;
@@ -168,6 +171,7 @@ bool cleaner_finds_mixed_log(const struct cleaner *c);
 bool cleaner_try_survey(struct cleaner *c);
 bool cleaner_try_rewrite(struct cleaner *c);
 bool cleaner_try_sort(struct cleaner *c);
+bool cleaner_try_gaps(struct cleaner *c);
 /* Sets c->plan for a version of the store. */
 void cleaner_make_plan(struct cleaner *c, const struct store *store);
 

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The tasks that rewrite the packs that cleaner-plan.c or cleaner-sort.c has chosen. */
+/* The tasks that rewrite the packs that cleaner-plan.c or cleaner-sort.c has chosen, or that hold the gaps of a leader. */
 #include "drmqd/core/shard/cleaner/cleaner-internal.h"
 
 #include <inttypes.h>
 
 #include "base/messages.h"
+#include "log/store/gaps.h"
 
 /* A rewrite leaves this much of the disk for the manifest and the log. */
 #define SPARE_BYTES (UINT64_C(1) << 20)
@@ -206,4 +207,77 @@ bool cleaner_try_sort(struct cleaner *c) {
                                                                           .step = rewrite_step,
                                                                           .commit = rewrite_commit,
                                                                           .done = sort_done });
+}
+
+/* ---- The leader's gaps ---- */
+
+static int gaps_begin(struct cleaner_task *t, struct store *next, const struct store_rules *rules) {
+        struct cleaner *c = cleaner_of_work(t);
+
+        c->has_checked_space = false;
+        if (c->plan.n_packs == 0)
+                return 0;
+        return store_rewrite_new(c->shard->io,
+                                 &(struct store_rewrite_order){ .dir = c->shard->dir,
+                                                                .store = next,
+                                                                .at = c->plan.at,
+                                                                .n_packs = 1,
+                                                                .hints = cleaner_grouping(c),
+                                                                .rules = rules,
+                                                                .edit = gap_removal_edit,
+                                                                .userdata = c->removal },
+                                 &c->rewrite);
+}
+
+static int gaps_step(struct cleaner_task *t, uint64_t *io_bytes) {
+        return cleaner_of_work(t)->rewrite ? rewrite_step(t, io_bytes) : 0;
+}
+
+static int gaps_commit(struct cleaner_task *t, struct store *next) {
+        const struct cleaner *c = cleaner_of_work(t);
+
+        return gap_removal_record(c->removal, next)
+                       ?: (c->rewrite ? store_rewrite_commit(c->rewrite, next) : 0) ?: 1;
+}
+
+static void gaps_done(struct cleaner_task *t, int error) {
+        struct cleaner *c = cleaner_of_work(t);
+
+        c->rewrite = store_rewrite_free(c->rewrite);
+        c->removal = gap_removal_free(c->removal);
+        c->removal_usec = cleaner_note_result(c, error);
+}
+
+bool cleaner_try_gaps(struct cleaner *c) {
+        uint64_t free_bytes, total_bytes;
+        int r;
+
+        if (c->leader_gaps.n_rules == 0)
+                return false;
+        /* Only one replaced pack at a time takes its space twice. */
+        if (c->n_retired > 0 || cleaner_awaits_drop(c)) {
+                cleaner_wake(c, usec_add(cleaner_now(c), CLEANER_POLL_FAST_USEC));
+                return false;
+        }
+
+        if (io_space(c->shard->io, c->shard->dir, &free_bytes, &total_bytes) < 0)
+                free_bytes = UINT64_MAX;
+        r = gap_removal_new(shard_log_store(c->shard->log),
+                            &c->leader_gaps,
+                            free_bytes - MIN(free_bytes, SPARE_BYTES),
+                            &c->removal);
+        store_rules_done(&c->leader_gaps);
+        if (r > 0) {
+                c->plan.n_packs = gap_removal_pack(c->removal, &c->plan.at, &c->plan.live_bytes);
+                r = cleaner_check_space(c) ?: 1;
+        }
+        if (r <= 0) {
+                gaps_done(&c->work, r == -EAGAIN ? 0 : r);
+                return false;
+        }
+        return cleaner_start_own(c,
+                                 &(struct cleaner_task){ .begin = gaps_begin,
+                                                         .step = gaps_step,
+                                                         .commit = gaps_commit,
+                                                         .done = gaps_done });
 }

@@ -606,7 +606,7 @@ void cleaner_choose(struct cleaner *c) {
         for (size_t i = 0; i < ELEMENTSOF(tries); i++)
                 if (tries[c->turn++ % ELEMENTSOF(tries)](c))
                         return;
-        if (!cleaner_is_pruning(c) && cleaner_try_sort(c)) /* I9 */
+        if (cleaner_is_pruning(c) ? cleaner_try_gaps(c) : cleaner_try_sort(c)) /* I9 */
                 return;
 
         /* Nothing tells the cleaner that the disk has filled up while it waits. */

@@ -500,5 +500,6 @@ struct cleaner *cleaner_free(struct cleaner *c) {
         mem_free(c->retired);
         store_unref(c->replaced);
         store_rules_done(&c->leader_rules);
+        store_rules_done(&c->leader_gaps);
         return mem_free(c);
 }

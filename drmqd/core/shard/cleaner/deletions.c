@@ -6,6 +6,7 @@
 #include "base/bug.h"
 #include "base/messages.h"
 #include "drmqd/core/shard/cleaner/cleaner-internal.h"
+#include "log/store/gaps.h"
 
 /* ---- Those of the state ---- */
 
@@ -107,6 +108,7 @@ int cleaner_take_rules(struct cleaner *c, bool may_evict) {
         c->rules.has_texts = entry_has_job_texts;
         if (!cleaner_is_pruning(c)) {
                 store_rules_done(&c->leader_rules);
+                store_rules_done(&c->leader_gaps);
                 c->leader_index = 0;
                 return deletions_of_state(c->shard->state, may_evict, &c->rules);
         }
@@ -139,22 +141,83 @@ void cleaner_flush_applied(struct cleaner *c) {
                 cleaner_flush_to(c, index, /* is_urgent= */ false);
 }
 
-void cleaner_prune(struct cleaner *c, struct store_rules *rules, uint64_t index, uint64_t term) {
+bool cleaner_prune(struct cleaner *c,
+                   struct store_rules *rules,
+                   struct store_rules *gaps,
+                   uint64_t index,
+                   uint64_t term) {
         const struct shard *s = c->shard;
         const struct store *store = shard_log_store(s->log);
 
         if (s->install || shard_is_damaged(s) || index <= s->state->index)
-                return;
+                return false;
         /* A later record would hide that the earlier deletions were lost (R5). */
         if (shard_is_pruned(s) && term != store->pruned_term && shard_may_lose_entries(s))
-                return;
+                return false;
 
         store_rules_done(&c->leader_rules);
         c->leader_rules = *rules;
-        *rules = (struct store_rules){};
+        store_rules_done(&c->leader_gaps);
+        c->leader_gaps = *gaps;
+        *rules = *gaps = (struct store_rules){};
         c->leader_index = index;
         c->leader_term = term;
         c->must_survey = true;
         cleaner_flush_applied(c);
         cleaner_check(c);
+        return true;
+}
+
+bool cleaner_has_gaps(const struct cleaner *c) {
+        return c->leader_gaps.n_rules > 0 || c->removal;
+}
+
+int cleaner_ask_gaps(const struct cleaner *c, struct store_rules *question) {
+        if (!cleaner_is_pruning(c) || cleaner_is_blocked(c->shard) || c->removal ||
+            cleaner_now(c) < c->removal_usec)
+                return 0;
+        return gaps_ask(shard_log_store(c->shard->log), &c->leader_rules, question);
+}
+
+/* ---- The reserve ---- */
+
+static uint64_t reserve_bytes(const struct cleaner *c) {
+        struct shard_log_stats stats;
+
+        shard_log_stats(c->shard->log, &stats);
+        return stats.reserve_bytes;
+}
+
+static uint64_t compacted_bytes(const struct state *state) {
+        uint64_t n_bytes = 0;
+
+        MAP_FOREACH(&state->partitions, n)
+                if (partition_is_compacted(CONTAINER_OF(n, struct partition, by_id)))
+                        n_bytes += partition_live_bytes(state,
+                                                        CONTAINER_OF(n, struct partition, by_id));
+        return n_bytes;
+}
+
+bool cleaner_keeps_reserve(struct cleaner *c) {
+        const struct shard *s = c->shard;
+
+        if (!shard_log_is_below_reserve(s->log)) {
+                c->may_spend_reserve = false;
+                return false;
+        }
+        if (c->may_spend_reserve || s->state->policies.n_exempt == 0 || shard_is_leader(s) ||
+            !s->events->on_stalled || !s->events->metadata ||
+            s->events->metadata(s->userdata)->cluster.feature_level < FEATURE_LEVEL_PRUNING)
+                return false;
+
+        c->may_spend_reserve = compacted_bytes(s->state) <= reserve_bytes(c) / 2;
+        return !c->may_spend_reserve;
+}
+
+void cleaner_set_backlog(struct cleaner *c, uint64_t n_bytes) {
+        const bool was_kept = cleaner_keeps_reserve(c);
+
+        c->may_spend_reserve = n_bytes <= reserve_bytes(c) / 2;
+        if (was_kept && c->may_spend_reserve)
+                shard_act(c->shard);
 }
