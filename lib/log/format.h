@@ -149,7 +149,7 @@
  * Manifest, file "manifest": two copies, each padded with zeroes to a multiple of 4096 bytes
  *     0    4  checksum of the rest of the copy, padding included
  *     4    4  magic "DRMF"
- *     8    4  format version, from 1 to 3
+ *     8    4  format version, from 1 to 4
  *    12    4  zero
  *    16    8  shard
  *    24    8  sequence: higher in each new manifest
@@ -157,8 +157,10 @@
  *    40    8  its append time
  *    48    4  number of packs
  *    52    4  number of partitions
- *    56    …  per pack, sorted by index and slot, 56 bytes: bytes 24..79 of its trailer; in version 3,
- *             also its notes
+ *    56   16  only in version 4: the index (8) and the term (8) of the last entry whose deletions were
+ *             carried out in advance
+ *     …    …  per pack, sorted by index and slot, 56 bytes: bytes 24..79 of its trailer; from version 3
+ *             on, also its notes
  *     …    …  per partition, sorted by id, 24 bytes: partition id (8), end offset (8), offset up
  *             to which this replica has compacted keys (8)
  *

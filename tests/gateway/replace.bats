@@ -241,7 +241,7 @@ stream() { seq "$1" | awk -v n="$2" '{ printf "{\"dedup_id\":\"i%d\",\"value\":\
                 add_user $user
                 drmqctl acl allow $user write --topic "$topic"
         done
-        drmqctl topics create "$topic" --partitions 2 --cleanup acked
+        drmqctl topics create "$topic" --partitions 2 --cleanup acked --dedup-scope user
         as anna drmq-send "$topic" --partition 0 --id b private
         as bert drmq-send "$topic" --partition 0 --id b --replace own
         as anna drmq-send "$topic" --partition 0 --id a --replace old

@@ -39,10 +39,10 @@ print(*(next(c).offset for _ in range(6)))')" = '70 170 270 370 470 500' ]
 }
 
 @test "the leader epoch does not go back at messages that the cleaner has removed" {
-        drmqctl topics create gaps
-        for _ in 1 2; do
-                drmq-send gaps kept
-                seq -f '%010000g' 20 | drmq-send gaps --ttl 1ms
+        drmqctl topics create gaps --cleanup compact
+        for round in 1 2; do
+                drmq-send gaps --key "$round" kept
+                seq -f '%010000g' 20 | drmq-send gaps --key replaced
                 stop_drmqd
                 start_kafka_node
         done

@@ -134,15 +134,16 @@ def topics() -> None:
 
 
 def check_worker(group: str, s: Row, value: Any, file: str) -> None:
-    """A worker stores a limit. Any other setting shows in the warning that it has been overridden."""
+    """A worker stores its queue's limit. Any other setting shows in the warning that it has been overridden."""
     option, text = s["option"], text_of(s, value)
     Path(file).write_text(f"topic=jobs\ngroup={group}\ncommand=true\n{option.replace('-', '_')}={text}\n")
     for arguments in ("jobs", "-g", group, "--" + option, text), ("--config", file):
         if "string" in s["type"]:
             run("drmqctl", "groups", "alter", group, "--" + option, "default")
+            run("drmqctl", "groups", "alter", group, "--queue", "jobs", "--" + option, "default")
         output = subprocess.check_output(["drmq-recv", "-e", *arguments], stderr=subprocess.STDOUT, text=True)
         if "string" in s["type"]:
-            assert http("GET", f"/consumer-groups/{group}/settings")[s["json"]] == value
+            assert http("GET", f"/consumer-groups/{group}/topics/jobs/settings")[s["json"]] == value
         else:
             assert f"--{option} has no effect" in output, output
 

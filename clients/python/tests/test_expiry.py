@@ -18,7 +18,9 @@ def test_expired_jobs_say_so_and_never_run(drmq_node: TemporaryNode) -> None:
     sent = brief.options(id="a").send(1)
     with pytest.raises(drmq.JobExpired, match="expired before"):
         sent.result(WAIT)
-    assert brief.options(id="a").send(2).duplicate
+    again = brief.options(id="a").send(2)
+    assert not again.duplicate
+    until(lambda: again.status().state == "expired")
     with pytest.raises(drmq.GatewayError, match="cannot have a time to live"):
         brief.options(id="b", until_finished=True).send(2)
 

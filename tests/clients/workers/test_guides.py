@@ -104,6 +104,9 @@ def test_each_call_of_the_table_works(shop):
     assert len(calls) == MOVING.count("\n|") - 4
     with app.worker(concurrency=4):
         for call in calls:
+            if call.endswith(".result()"):  # A job may not wait for its own queue.
+                assert eval(call, shop) == "Welcomed 42"
+                continue
             job = run.send(call)
             if raised := re.match(r"raise drmq.(\w+)", call):
                 until(lambda: job.status().state == states[raised[1]])
