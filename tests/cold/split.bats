@@ -29,7 +29,7 @@ setup() {
         use_prefix "prefix$BATS_TEST_NUMBER"
         cd "$BATS_TEST_TMPDIR" || return
         # With segments of this size, the topics count as small, and share their objects.
-        start_node original --set log.segment_size=256M
+        start_node original --set log.segment_size=512M
         drmqctl topics create moves stays secret --local-retention 1d
         drmqctl topics create local
         for topic in moves stays secret local; do send_lines "$topic" 1 1000; done
@@ -43,6 +43,7 @@ teardown() {
 @test "a purge after a split erases shared objects, and a backup from before finds what replaced them" {
         drmq-snapshot create --to before.tar --bucket "$url"
         shared=$(bucket_objects)
+        [ "$(wc -l <<<"$shared")" -eq 1 ]
         old=$(cluster_id)
         split_off moves secret
         holds moves 1 1000
