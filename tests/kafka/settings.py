@@ -134,16 +134,19 @@ def topics() -> None:
 
 
 def check_worker(group: str, s: Row, value: Any, file: str) -> None:
-    """A worker stores its queue's limit. Any other setting shows in the warning that it has been overridden."""
+    """A worker stores a limit. Any other setting shows in the warning that it has been overridden."""
     option, text = s["option"], text_of(s, value)
+    is_of_queue = option in ("rate", "concurrency")
+    path = f"/consumer-groups/{group}{'/topics/jobs' if is_of_queue else ''}/settings"
     Path(file).write_text(f"topic=jobs\ngroup={group}\ncommand=true\n{option.replace('-', '_')}={text}\n")
     for arguments in ("jobs", "-g", group, "--" + option, text), ("--config", file):
         if "string" in s["type"]:
             run("drmqctl", "groups", "alter", group, "--" + option, "default")
+        if is_of_queue:
             run("drmqctl", "groups", "alter", group, "--queue", "jobs", "--" + option, "default")
         output = subprocess.check_output(["drmq-recv", "-e", *arguments], stderr=subprocess.STDOUT, text=True)
         if "string" in s["type"]:
-            assert http("GET", f"/consumer-groups/{group}/topics/jobs/settings")[s["json"]] == value
+            assert http("GET", path)[s["json"]] == value
         else:
             assert f"--{option} has no effect" in output, output
 
@@ -179,6 +182,7 @@ def groups(file: str) -> None:
                 assert library.drmq_group_alter(client, group.encode(), 1, setting, ctypes.c_size_t(1)) == -errno.EINVAL
         if "boolean" not in s["type"]:
             check_worker(group, s, low, file)
+            http("PATCH", path, {field: low})  # for the mirror, since the worker may have set only its queue's
 
     mirror("jobs")
     for s in rows:

@@ -70,7 +70,8 @@ await scenario("topics", async (page) => {
   await go(page, "jobs/job/tasks/0:11");
   await shows(region(page, "Details"), /Sent by\s+Job 0:8 of tasks/);
   await work("tasks", 1, { origin: "job:tasks/0:8" });
-  await shell("drmqctl topics alter tasks --retention 1ms && drmqctl clean --wait");
+  await shell("drmqctl topics alter tasks --retention 1s");
+  await eventually(async () => assert.equal(await shell("drmq-recv tasks --from beginning -e"), ""));
   await page.reload();
   await shows(region(page, "Arguments"), /no longer stored/);
   await link(page, "Job 0:8 of tasks").click();
