@@ -9,19 +9,6 @@ load kafka
 setup_file() { start_kafka_node; }
 teardown_file() { stop_drmqd; }
 
-# This case is the first, because a restarted node does not clean for ten minutes if messages may have expired.
-@test "the leader epoch does not go back at messages that the cleaner has removed" {
-        drmqctl topics create gaps --cleanup compact
-        for round in 1 2; do
-                drmq-send gaps --key "$round" kept
-                seq -f '%010000g' 20 | drmq-send gaps --key replaced
-                stop_drmqd
-                start_kafka_node
-        done
-        drmqctl clean --wait
-        py_case messages epochs_never_go_back gaps
-}
-
 @test "a message without a key fails at once" {
         drmqctl topics create keyed --cleanup compact
         run_timeout kcat -b "$KAFKA" -P -t keyed <<<value
@@ -49,4 +36,20 @@ print(*(next(c).offset for _ in range(6)))')" = '70 170 270 370 470 500' ]
 
 @test "no Fetch version gets an empty batch or a message that does not exist, and the last tombstone stays" {
         py "$BATS_TEST_DIRNAME/ends.py" wire ends
+}
+
+@test "the leader epoch does not go back at messages that the cleaner has removed" {
+        # After a restart, a request to clean fails if messages of an earlier case may have expired.
+        stop_drmqd
+        rm -r "$BATS_FILE_TMPDIR/d/data"
+        start_kafka_node
+        drmqctl topics create gaps --cleanup compact
+        for round in 1 2; do
+                drmq-send gaps --key "$round" kept
+                seq -f '%010000g' 20 | drmq-send gaps --key replaced
+                stop_drmqd
+                start_kafka_node
+        done
+        drmqctl clean --wait
+        py_case messages epochs_never_go_back gaps
 }
