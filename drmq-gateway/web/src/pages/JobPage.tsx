@@ -66,7 +66,6 @@ export function JobPage({ topic, name }: { topic: string; name: string }) {
       </PageHeader>
       <Notice>{error}</Notice>
       <Notice tone={change?.isComplete ? "good" : "warn"}>{change?.text}</Notice>
-      <Notice tone="warn">{job?.warnings?.join(" ")}</Notice>
       {!job && !error && <Empty icon="clock" title="Loading" />}
       {job && (
         <div className={`columns wide-narrow job${error ? " stale" : ""}`}>
