@@ -85,8 +85,10 @@ static int write_evictions(const struct store *store,
 /* I3 */
 static int save_manifest(struct io *io, const char *dir, uint64_t shard, const struct state *s) {
         _cleanup_(store_unrefp) struct store *old = nullptr, *next = nullptr;
-        const int r = store_open(io, dir, shard, &old) ?: store_copy(old, &next);
+        int r = store_open(io, dir, shard, &old);
 
+        if (r >= 0)
+                r = store_copy(old, &next);
         if (r < 0)
                 return r;
         for (struct store_partition *x = next->partitions;
