@@ -108,17 +108,23 @@ static int plan(drmq_client *c,
 
                 m->first = t->partitions[i].first_offset;
                 m->end = t->partitions[i].next_offset;
-                m->to = where == DRMQ_FROM_BEGINNING ? m->first
-                        : where == DRMQ_FROM_OFFSET  ? (uint64_t) value
-                        : where == DRMQ_FROM_LAST    ? m->end - MIN((uint64_t) value, m->end)
-                                                     : m->end;
-                m->to = MAX(m->first, MIN(m->to, m->end));
         }
-        if (where == DRMQ_FROM_TIME)
-                r = drmq_topic_offsets(c, topic, where, value, &offsets, &n);
-        for (size_t i = 0; r >= 0 && i < n; i++)
-                if (offsets[i].partition < n_moves)
-                        moves[offsets[i].partition].to = offsets[i].offset;
+        /* The end of a partition with an open transaction is before its next offset. */
+        r = drmq_topic_offsets(
+                c,
+                topic,
+                where == DRMQ_FROM_TIME || where == DRMQ_FROM_BEGINNING ? where : DRMQ_FROM_END,
+                value,
+                &offsets,
+                &n);
+        for (size_t i = 0; r >= 0 && i < MIN(n, n_moves); i++) {
+                const uint64_t at = offsets[i].offset, distance = MIN((uint64_t) value, at);
+
+                moves[i].to = MAX(moves[i].first,
+                                  where == DRMQ_FROM_OFFSET ? distance
+                                  : where == DRMQ_FROM_LAST ? at - distance
+                                                            : at);
+        }
         if (r >= 0)
                 r = find_progress(c, group, topic, moves, n_moves);
         if (r < 0)
@@ -128,8 +134,12 @@ static int plan(drmq_client *c,
         return 0;
 }
 
-static int
-reply_with_moves(struct http_request *q, const struct move *moves, size_t n, uint64_t only) {
+/* @time_ms: the time that "to" stands for, or negative. */
+static int reply_with_moves(struct http_request *q,
+                            const struct move *moves,
+                            size_t n,
+                            uint64_t only,
+                            int64_t time_ms) {
         json_auto_t *rows = json_array();
 
         for (size_t i = 0; i < n; i++)
@@ -142,13 +152,27 @@ reply_with_moves(struct http_request *q, const struct move *moves, size_t n, uin
                                 "end_offset", (json_int_t) moves[i].end)) < 0)
                         return http_fail_errno(q, -ENOMEM, NULL);
         /* clang-format on */
-        return http_reply_json(q, 200, json_pack("{sO}", "partitions", rows));
+        return http_reply_json(q,
+                               200,
+                               json_pack("{sO so*}",
+                                         "partitions",
+                                         rows,
+                                         "time",
+                                         time_ms >= 0 ? json_integer(time_ms) : nullptr));
 }
 
 static int read_target(struct http_request *q, enum drmq_from *ret, int64_t *ret_value) {
         const json_t *to = json_object_get(q->json, "to");
         uint64_t offset;
+        int64_t ms;
 
+        if (json_object_get(q->json, "offsets"))
+                return to ? http_fail(q, 400, "\"to\" and \"offsets\" cannot be used together.")
+                          : 0;
+        if (json_is_string(to) &&
+            parse_nearest_time_ms(json_string_value(to), now_wall_ms(), -1, &ms) == -ERANGE &&
+            where_parse(json_string_value(to), ret, ret_value) < 0)
+                return http_fail(q, 400, "\"to\" is a date or a time that does not exist.");
         if (json_get_uint(to, &offset) && offset <= INT64_MAX) {
                 *ret = DRMQ_FROM_OFFSET;
                 *ret_value = (int64_t) offset;
@@ -158,6 +182,55 @@ static int read_target(struct http_request *q, enum drmq_from *ret, int64_t *ret
             where_parse(json_string_value(to), ret, ret_value) < 0 || *ret_value < 0)
                 return http_fail(q, 400, "\"to\" must be one of: " WHERE_FORMS ".");
         return 0;
+}
+
+/* Replaces the targets of @moves, which are the ends of the partitions, with the offsets of a preview. */
+static int read_offsets(struct http_request *q, struct move *moves, size_t n, uint64_t only) {
+        const json_t *list = json_object_get(q->json, "offsets");
+        const size_t n_wanted = only == DRMQ_PARTITION_ANY ? n : 1;
+
+        if (!json_is_array(list))
+                return http_fail(q, 400, "\"offsets\" must be an array.");
+        if (json_array_size(list) != n_wanted)
+                return http_fail(
+                        q,
+                        409,
+                        "The reset covers %zu partitions of topic %s, but has %zu offsets. Preview it again.",
+                        n_wanted,
+                        q->topic,
+                        json_array_size(list));
+        for (size_t i = 0; i < n_wanted; i++) {
+                struct move *m = moves + (only == DRMQ_PARTITION_ANY ? i : only);
+                uint64_t offset;
+
+                if (!json_get_uint(json_array_get(list, i), &offset))
+                        return http_fail(q, 400, "\"offsets\"[%zu] must be an offset.", i);
+                if (offset > m->end)
+                        return http_fail(q,
+                                         409,
+                                         "Partition %td of topic %s ends before offset %" PRIu64
+                                         ". Preview the reset again.",
+                                         m - moves,
+                                         q->topic,
+                                         offset);
+                m->to = MAX(offset, m->first);
+        }
+        return 0;
+}
+
+static int apply_moves(drmq_client *c,
+                       const char *group,
+                       const char *topic,
+                       uint32_t partition,
+                       const struct move *moves,
+                       size_t n) {
+        _cleanup_(mem_freep) uint64_t *offsets = new(uint64_t, n);
+
+        if (!offsets)
+                return -ENOMEM;
+        for (size_t i = 0; i < n; i++)
+                offsets[i] = moves[i].to;
+        return client_group_reset_to(c, group, topic, partition, offsets, n);
 }
 
 static int reset_group(struct http_request *q, drmq_client *c) {
@@ -171,7 +244,8 @@ static int reset_group(struct http_request *q, drmq_client *c) {
         int r;
 
         if (http_query_allow(q, "") < 0 || read_group(q, &group) < 0 ||
-            http_json(q, "to partition dry_run") < 0 || read_target(q, &where, &value) < 0 ||
+            http_json(q, "to offsets partition dry_run") < 0 ||
+            read_target(q, &where, &value) < 0 ||
             http_json_uint(q, "partition", 0, INT32_MAX, &partition) < 0 ||
             http_json_bool(q, "dry_run", &is_dry_run) < 0)
                 return -EINVAL;
@@ -191,13 +265,19 @@ static int reset_group(struct http_request *q, drmq_client *c) {
                                  "Topic %s has %zu partitions, so an offset needs a \"partition\".",
                                  q->topic,
                                  n);
+        if (json_object_get(q->json, "offsets") && read_offsets(q, moves, n, partition) < 0)
+                return -EINVAL;
 
         r = check_no_ordered_members(q, c, group, q->topic);
         if (r >= 0 && is_dry_run)
                 r = client_check_no_consumers(c, group, q->topic);
-        else if (r >= 0)
+        else if (r >= 0 && where == DRMQ_FROM_OFFSET) /* a queue rejects an offset past its end */
                 r = drmq_group_reset(c, group, q->topic, (uint32_t) partition, where, value);
-        return r < 0 ? r : reply_with_moves(q, moves, n, partition);
+        else if (r >= 0)
+                r = apply_moves(c, group, q->topic, (uint32_t) partition, moves, n);
+        return r < 0 ? r
+                     : reply_with_moves(
+                               q, moves, n, partition, where == DRMQ_FROM_TIME ? value : -1);
 }
 
 /* ---- Deletion ---- */

@@ -13,7 +13,7 @@
 #include "base/text/base64.h"
 #include "base/text/format.h"
 #include "base/text/senders.h"
-#include "dlq/error-kind.h"
+#include "dlq/error-tally.h"
 #include "dlq/job-text.h"
 #include "dlq/letters.h"
 
@@ -67,7 +67,7 @@ static json_t *job_to_json(const struct drmq_job *j,
         char id[JOB_ID_SIZE];
         /* clang-format off */
         json_auto_t *job = json_pack(
-                "{ss sI sI ss sI sI sI so so so ss? so sI sb sb ss? ss? so}",
+                "{ss sI sI ss sI sI sI so so so ss? so sI sb sb ss? ss? so so}",
                 "job", job_id_format(j->id, id),
                 "partition", (json_int_t) j->id.partition,
                 "offset", (json_int_t) j->id.offset,
@@ -85,6 +85,7 @@ static json_t *job_to_json(const struct drmq_job *j,
                 "unreadable", j->is_unreadable,
                 "id", x->id,
                 "task", x->task,
+                "delivered_at", number_or_null(x->delivered_ms > 0, x->delivered_ms),
                 "sent_at", number_or_null(x->sent_ms > 0, x->sent_ms));
         /* clang-format on */
 
@@ -205,8 +206,49 @@ static json_int_t integer_of(const json_t *object, const char *name) {
         return json_integer_value(json_object_get(object, name));
 }
 
-/* Adds job @i to the group of its task and kind of error. Return: 0; -1. */
-static int add_failure(json_t *groups, const struct listing *l, size_t i) {
+/* The messages of each group of failures. Until all jobs are read, a group's "messages" is an index into this array. */
+struct tallies {
+        struct error_tally *all;
+        size_t n, n_allocated;
+};
+
+static void tallies_done(struct tallies *t) {
+        for (size_t i = 0; i < t->n; i++)
+                error_tally_done(t->all + i);
+        mem_free(t->all);
+}
+
+/* Return: 0; negative. */
+static int add_message(struct tallies *t, json_t *group, const struct error_kind *kind) {
+        if (!json_object_get(group, "messages")) {
+                if (!grow(t->all, t->n_allocated, t->n + 1) ||
+                    json_object_set_new(group, "messages", json_integer((json_int_t) t->n)) < 0)
+                        return -ENOMEM;
+                t->all[t->n++] = (struct error_tally){};
+        }
+        return error_tally_add(
+                t->all + integer_of(group, "messages"), kind, /* task= */ "", /* time_ms= */ 0);
+}
+
+static json_t *messages_to_json(const struct error_tally *t) {
+        json_auto_t *list = json_array();
+
+        for (const struct error_row *row = t->rows; row < t->rows + t->n_rows; row++)
+                /* clang-format off */
+                if (json_array_append_new(list, json_pack(
+                                "{ss ss ss? sb sI}",
+                                "kind", row->id,
+                                "pattern", row->pattern_id,
+                                "error", row->line[0] ? row->line : nullptr,
+                                "varies", row->varies,
+                                "count", (json_int_t) row->n)) < 0)
+                        return nullptr;
+        /* clang-format on */
+        return TAKE_PTR(list);
+}
+
+/* Adds job @i to the group of its task and kind of error. Return: 0; negative. */
+static int add_failure(json_t *groups, struct tallies *tallies, const struct listing *l, size_t i) {
         char key[2 * RUN_TEXT_MAX], id[JOB_ID_SIZE];
         const json_int_t ms = listed_time_ms(l, i);
         const char *task = l->extras.jobs[i].task;
@@ -236,6 +278,8 @@ static int add_failure(json_t *groups, const struct listing *l, size_t i) {
                                                               "last_at",
                                                               "jobs"));
         g = json_object_getn(groups, key, n);
+        if (add_message(tallies, g, &kind) < 0)
+                return -ENOMEM;
         if (ms > 0 && ms < (integer_of(g, "first_at") ?: INT64_MAX))
                 (void) json_object_set_new(g, "first_at", json_integer(ms));
         if (ms > integer_of(g, "last_at"))
@@ -247,6 +291,7 @@ static int add_failure(json_t *groups, const struct listing *l, size_t i) {
 
 static int list_failures(struct http_request *q, drmq_client *c) {
         json_auto_t *groups = json_object(), *list = json_array();
+        _cleanup_(tallies_done) struct tallies tallies = {};
         int has_more = 1, r = 0;
         struct listing l;
 
@@ -258,12 +303,15 @@ static int list_failures(struct http_request *q, drmq_client *c) {
                 if (has_more < 0)
                         return has_more;
                 for (size_t i = 0; i < l.n; i++)
-                        r |= is_selected(&l, i) ? add_failure(groups, &l, i) : 0;
+                        r |= is_selected(&l, i) ? add_failure(groups, &tallies, &l, i) : 0;
         }
-        for (void *i = json_object_iter(groups); i; i = json_object_iter_next(groups, i)) {
+        for (void *i = json_object_iter(groups); i && r >= 0;
+             i = json_object_iter_next(groups, i)) {
                 json_t *g = json_object_iter_value(i);
                 size_t at = json_array_size(list);
 
+                r |= json_object_set_new(
+                        g, "messages", messages_to_json(tallies.all + integer_of(g, "messages")));
                 while (at > 0 &&
                        integer_of(json_array_get(list, at - 1), "count") < integer_of(g, "count"))
                         at--;

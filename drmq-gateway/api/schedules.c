@@ -48,7 +48,7 @@ static json_t *schedule_to_json(const struct drmq_schedule_info *i,
         const bool is_known = i->state != DRMQ_SCHEDULE_UNKNOWN;
         /* clang-format off */
         json_auto_t *json = json_pack(
-                "{ss ss sI ss? ss? so sI ss sI ss ss? so so so so so so sb so ss? ss?}",
+                "{ss ss sI ss? ss? so sI ss sI ss ss? so so so so so so sb so ss? ss? ss?}",
                 "name", s->name,
                 "topic", s->topic,
                 "partition", (json_int_t) s->partition,
@@ -69,6 +69,7 @@ static json_t *schedule_to_json(const struct drmq_schedule_info *i,
                 "no_overlap", overlap->no_overlap,
                 "skipped", number_or_null(is_known, (int64_t) overlap->n_skipped),
                 "unfinished_job", overlap->unfinished_job[0] ? overlap->unfinished_job : NULL,
+                "last_job", overlap->last_job[0] ? overlap->last_job : NULL,
                 "last_state", overlap->last_state[0] ? overlap->last_state : NULL);
         /* clang-format on */
 

@@ -41,8 +41,9 @@ add_rule(json_t *rules, enum drmq_resource resource, const char *pattern, unsign
                                                rights_json(rights)));
 }
 
-/* The dashboard only disables buttons with these, so they may promise more than a node permits. */
-static void add_acl(json_t *rules, const struct drmq_acl *a) {
+/* The dashboard only chooses its buttons with these, so they may promise more than a node permits. */
+static void add_acl(json_t *rules, json_t *denies, const struct drmq_acl *a) {
+        const bool allows = streq(a->permission, "allow");
         static const char *const resources[] = { "topic", "group", "transactional-id" };
         static const struct {
                 const char *operation;
@@ -59,17 +60,23 @@ static void add_acl(json_t *rules, const struct drmq_acl *a) {
         json_auto_t *pattern =
                 json_sprintf("%s%s", a->name, streq(a->pattern_type, "prefixed") ? "*" : "");
 
-        if (!pattern || !streq(a->permission, "allow"))
+        if (!pattern || (!allows && !streq(a->host, "*")))
                 return;
         for (unsigned i = 0; i < ELEMENTSOF(resources); i++)
                 for (size_t k = 0; k < ELEMENTSOF(table); k++)
                         if (streq(a->resource, resources[i]) &&
-                            streq(a->operation, table[k].operation))
-                                add_rule(rules, i, json_string_value(pattern), table[k].rights);
+                            streq(a->operation, table[k].operation) &&
+                            /* A deny of one of these operations leaves the others. */
+                            (allows || table[k].rights != DRMQ_RIGHT_MANAGE))
+                                add_rule(allows ? rules : denies,
+                                         i,
+                                         json_string_value(pattern),
+                                         table[k].rights);
 }
 
 /* Lists what the caller may do, including what its role implies. This invalidates @caller. */
-static int list_rules(drmq_client *c, const struct drmq_caller_info *caller, json_t *rules) {
+static int
+list_rules(drmq_client *c, const struct drmq_caller_info *caller, json_t *rules, json_t *denies) {
         const unsigned data = DRMQ_RIGHT_READ | DRMQ_RIGHT_WRITE;
         const bool is_admin = caller->role == DRMQ_ROLE_ADMIN;
         json_auto_t *name = json_string(caller->name);
@@ -91,7 +98,7 @@ static int list_rules(drmq_client *c, const struct drmq_caller_info *caller, jso
         for (size_t i = 0; i < own.n_rules; i++)
                 add_rule(rules, own.rules[i].resource, own.rules[i].pattern, own.rules[i].rights);
         for (size_t i = 0; i < own.n_acls; i++)
-                add_acl(rules, own.acls + i);
+                add_acl(rules, denies, own.acls + i);
         return r == -EPERM ? 0 : r; /* the metrics token is not a user */
 }
 
@@ -106,7 +113,7 @@ static int get_session(struct http_request *q, drmq_client *c) {
         end_usec = client_token_end_usec(c);
         if (r < 0)
                 return r;
-        session = json_pack("{ss ss ss sb sb s[]}",
+        session = json_pack("{ss ss ss sb sb s[] s[]}",
                             "user",
                             caller->name,
                             "role",
@@ -119,8 +126,10 @@ static int get_session(struct http_request *q, drmq_client *c) {
                             q->has_session,
                             "read_only",
                             q->is_read_only,
-                            "rules");
-        r = list_rules(c, caller, json_object_get(session, "rules"));
+                            "rules",
+                            "denies");
+        r = list_rules(
+                c, caller, json_object_get(session, "rules"), json_object_get(session, "denies"));
         if (r >= 0)
                 r = drmq_status(c, &node);
         if (r < 0)

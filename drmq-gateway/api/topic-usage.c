@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "api/queues.h"
+#include "base/alloc.h"
 #include "drmq-gateway/server/areas.h"
 
 static json_t *setting_json(const struct setting_def *d, uint64_t value) {
@@ -77,13 +78,43 @@ static json_t *partition_json(const struct drmq_topic_usage *u, size_t i) {
         /* clang-format on */
 }
 
+/* Returns the first offset of each partition from the time in the query on. Without one, *@ret_n is 0. */
+static int find_offsets(struct http_request *q, drmq_client *c, uint64_t **ret, size_t *ret_n) {
+        const struct drmq_offset_info *infos;
+        int64_t ms;
+        int r = http_query_time(q, "before", &ms);
+
+        *ret_n = 0;
+        if (r <= 0)
+                return r;
+        r = drmq_topic_offsets(c, q->topic, DRMQ_FROM_TIME, ms, &infos, ret_n);
+        if (r < 0)
+                return r;
+        *ret = new (uint64_t, *ret_n);
+        if (!*ret)
+                return -ENOMEM;
+        for (size_t i = 0; i < *ret_n; i++)
+                (*ret)[i] = infos[i].offset;
+        return 0;
+}
+
+/* Offsets can have gaps, so this is an upper bound. */
+static json_t *older_json(const struct drmq_topic_usage *u, size_t i, uint64_t offset) {
+        const uint64_t n = offset - MIN(offset, u->topic->partitions[i].first_offset);
+
+        return sum_json(u, MIN(n, u->partitions[i].n_messages));
+}
+
 static int get_usage(struct http_request *q, drmq_client *c) {
+        _cleanup_(mem_freep) uint64_t *offsets = nullptr;
         const struct drmq_topic_usage *u;
         json_t *json, *partitions;
-        size_t n;
+        size_t n, n_offsets = 0;
         int r;
 
-        r = http_query_allow(q, "");
+        r = http_query_allow(q, "before");
+        if (r >= 0)
+                r = find_offsets(q, c, &offsets, &n_offsets);
         if (r >= 0)
                 r = drmq_topics_usage(c, q->topic, &u, &n);
         if (r < 0)
@@ -101,6 +132,10 @@ static int get_usage(struct http_request *q, drmq_client *c) {
         }
         for (size_t i = 0; i < u->topic->n_partitions; i++)
                 r |= json_array_append_new(partitions, partition_json(u, i));
+        for (size_t i = 0; i < MIN(n_offsets, (size_t) u->topic->n_partitions); i++)
+                r |= json_object_set_new(json_array_get(partitions, i),
+                                         "older_messages",
+                                         older_json(u, i, offsets[i]));
         r |= json_object_set_new(json, "partitions", partitions);
         if (r < 0)
                 json_decref(TAKE_PTR(json));

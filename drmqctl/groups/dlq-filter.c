@@ -9,7 +9,7 @@
 #include "base/logging.h"
 #include "cli/connect.h"
 #include "cli/exit-code.h"
-#include "dlq/error-kind.h"
+#include "dlq/error-tally.h"
 #include "dlq/job-text.h"
 #include "drmqctl/groups/dlq.h"
 
@@ -37,7 +37,7 @@ bool dlq_filter_option_at(size_t i, struct verb_option *ret) {
                   "TEXT",
                   "only errors that contain TEXT, in any case; if repeated, all must match",
                   .parse = parse_error },
-                { "kind", "KIND", "only errors of this kind, from dlq errors", .text = &arg_kind },
+                { "kind", "KIND", "only the errors of this row of dlq errors", .text = &arg_kind },
                 { "since",
                   "TIME",
                   "only jobs that died from this time on, or this long ago",
@@ -98,45 +98,71 @@ int dlq_filter_count(const struct view *v, char **args, struct selection *s) {
 }
 
 struct tally {
-        struct kind_row {
-                struct error_kind kind;
-                char task[RUN_TEXT_MAX + 1]; /* empty unless all letters have this one */
-                uint64_t n;
-                bool varies; /* some letter has another message than kind.line */
-                int64_t first_ms, last_ms;
-        } rows[KINDS_MAX];
-        size_t n_rows;
+        struct error_tally kinds[KINDS_MAX];
+        size_t n_kinds;
         uint64_t n_left_out;
+        bool lacks_memory;
 };
+
+static void tally_freep(struct tally **t) {
+        for (size_t i = 0; *t && i < (*t)->n_kinds; i++)
+                error_tally_done((*t)->kinds + i);
+        mem_free(*t);
+}
 
 static void tally_add(const struct drmq_job *job, const char *task, void *userdata) {
         struct tally *t = userdata;
-        struct kind_row *row = t->rows;
         struct error_kind kind;
+        size_t i = 0;
 
         error_kind_of(job->error, job->error_size, job->exit_status, &kind);
-        while (row < t->rows + t->n_rows && !streq(row->kind.id, kind.id))
-                row++;
-        if (row == t->rows + KINDS_MAX) {
+        while (i < t->n_kinds && !streq(t->kinds[i].kind.id, kind.id))
+                i++;
+        if (i == KINDS_MAX) {
                 t->n_left_out++;
                 return;
         }
-        if (row->n++ == 0) {
-                t->n_rows++;
-                row->kind = kind;
-                row->first_ms = job->time_ms;
-                (void) snprintf(row->task, sizeof(row->task), "%s", task);
-        } else if (!streq(row->task, task))
-                row->task[0] = '\0';
-        row->varies |= !streq(row->kind.line, kind.line);
-        row->first_ms = MIN(row->first_ms, job->time_ms);
-        row->last_ms = MAX(row->last_ms, job->time_ms);
+        t->n_kinds = MAX(t->n_kinds, i + 1);
+        t->lacks_memory |= error_tally_add(t->kinds + i, &kind, task, job->time_ms) < 0;
 }
 
-static int row_compare(const void *a, const void *b) {
-        const struct kind_row *x = a, *y = b;
+struct listed_row {
+        const struct error_kind *kind;
+        const struct error_row *row;
+};
 
-        return CMP(y->n, x->n) ?: strcmp(x->kind.line, y->kind.line);
+static int row_compare(const void *a, const void *b) {
+        const struct listed_row *x = a, *y = b;
+
+        return CMP(y->row->n, x->row->n) ?: strcmp(x->row->line, y->row->line);
+}
+
+/* Adds the rows of all kinds, the largest first. Return: 0; -ENOMEM. */
+static int output_tally(struct output *o, const struct tally *t) {
+        _cleanup_(mem_freep) struct listed_row *all =
+                new(struct listed_row, t->n_kinds * TALLY_ROWS_MAX + 1);
+        size_t n = 0;
+
+        if (!all || t->lacks_memory)
+                return -ENOMEM;
+        for (const struct error_tally *k = t->kinds; k < t->kinds + t->n_kinds; k++)
+                for (size_t i = 0; i < k->n_rows; i++)
+                        all[n++] = (struct listed_row){ &k->kind, k->rows + i };
+        qsort(all, n, sizeof(*all), row_compare);
+        for (size_t i = 0; i < n; i++) {
+                const struct error_row *row = all[i].row;
+
+                output_text(o, row->id);
+                output_number(o, row->n);
+                output_time(o, row->first_ms);
+                output_time(o, row->last_ms);
+                output_text(o, row->task[0] ? row->task : NULL);
+                output_text(o, row->line[0] ? row->line : NULL);
+                output_number(o, row->varies);
+                output_text(o, all[i].kind->place[0] ? all[i].kind->place : NULL);
+                output_text(o, all[i].kind->id);
+        }
+        return 0;
 }
 
 int dlq_errors(char **args, _unused_ size_t n_args, void *userdata) {
@@ -149,8 +175,9 @@ int dlq_errors(char **args, _unused_ size_t n_args, void *userdata) {
                 { "ERROR", "error", OUTPUT_TEXT },
                 { "VARIES", "error_varies", OUTPUT_YES_NO },
                 { "PLACE", "place", OUTPUT_TEXT },
+                { nullptr, "whole_kind", OUTPUT_TEXT },
         };
-        _cleanup_(mem_freep) struct tally *t = new0(struct tally, 1);
+        _cleanup_(tally_freep) struct tally *t = new0(struct tally, 1);
         _cleanup_(selection_done) struct selection s = { .on_counted = tally_add, .userdata = t };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
@@ -161,17 +188,8 @@ int dlq_errors(char **args, _unused_ size_t n_args, void *userdata) {
         r = dlq_filter_count(v, args, &s);
         if (r != 0)
                 return r;
-        qsort(t->rows, t->n_rows, sizeof(*t->rows), row_compare);
-        for (const struct kind_row *row = t->rows; row < t->rows + t->n_rows; row++) {
-                output_text(o, row->kind.id);
-                output_number(o, row->n);
-                output_time(o, row->first_ms);
-                output_time(o, row->last_ms);
-                output_text(o, row->task[0] ? row->task : NULL);
-                output_text(o, row->kind.line[0] ? row->kind.line : NULL);
-                output_number(o, row->varies);
-                output_text(o, row->kind.place[0] ? row->kind.place : NULL);
-        }
+        if (output_tally(o, t) < 0)
+                return log_oom();
         r = view_show(v, o);
         if (r < 0 || t->n_left_out == 0)
                 return r;

@@ -142,6 +142,12 @@ static bool take_status(struct listing *l, const Drmq__Proto__Schedule *m) {
         row->overlap.n_skipped = m->n_skipped;
         (void) snprintf(
                 row->overlap.last_state, sizeof(row->overlap.last_state), "%s", m->last_state);
+        if (m->last_job_end > 0)
+                (void) snprintf(row->overlap.last_job,
+                                sizeof(row->overlap.last_job),
+                                "%" PRIu32 ":%" PRIu64,
+                                row->info.schedule.partition,
+                                m->last_job_end - 1);
         if (m->unfinished_end > 0)
                 (void) snprintf(row->overlap.unfinished_job,
                                 sizeof(row->overlap.unfinished_job),

@@ -12,6 +12,7 @@ struct schedule_overlap {
         uint64_t n_skipped;
         char unfinished_job[32]; /* for which it skips: PARTITION:OFFSET, or empty */
         char last_state[16];     /* of the last job, or empty */
+        char last_job[32];       /* its PARTITION:OFFSET, or empty */
 };
 
 /* Like drmq_schedules_list(), with a second array of the same length and lifetime. */

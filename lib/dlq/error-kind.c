@@ -9,6 +9,7 @@
 #include "dlq/job-text.h"
 
 #define DIGITS "0123456789"
+#define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 #define SEPARATORS " \t\r,;=()[]{}<>"
 #define QUOTES "'\"`"
 /* Brokers store no more of an error. */
@@ -72,6 +73,28 @@ static void hash_message(uint64_t *hash, char *p) {
         }
 }
 
+/* Adds the host names and IPv4 addresses in @p, also those in quotes and URLs. */
+static void hash_hosts(uint64_t *hash, const char *p) {
+        static const char characters[] = LETTERS DIGITS ".:-";
+
+        for (const char *start = p; *p;) {
+                size_t n = strspn(p, characters), n_dots = 0;
+                const char *word = p;
+
+                p += MAX(n, (size_t) 1);
+                if (*p == '@' || (word > start && word[-1] == '@') ||
+                    (word > start + 1 && word[-1] == '/' && word[-2] != '/'))
+                        continue; /* a part of a mail address or a path */
+                while (n > 0 && strchr(".:", word[n - 1]))
+                        n--;
+                for (size_t i = 0; i < n; i++)
+                        n_dots += word[i] == '.';
+                if (n_dots == 3 ||
+                    (strspn(word, LETTERS) > 0 && (n_dots > 0 || memchr(word, ':', n))))
+                        hash_add(hash, word, n);
+        }
+}
+
 /* ---- The place ---- */
 
 /* DRMQ's libraries keep the absolute path only in the application's frames. */
@@ -115,6 +138,23 @@ static void hash_place(uint64_t *hash, const char *place) {
         hash_add(hash, file, strlen(file));
 }
 
+static void format_id(uint64_t hash, char id[static ERROR_KIND_DIGITS + 1]) {
+        (void) snprintf(id, ERROR_KIND_DIGITS + 1, "%012" PRIx64, (hash * FNV_PRIME) >> 16);
+}
+
+/* Each hash continues the one before it, so two kinds share no pattern, and two patterns no message. */
+static void set_ids(struct error_kind *kind, uint64_t hash) {
+        char words[sizeof(kind->line)];
+
+        format_id(hash, kind->id);
+        hash_add(&hash, "\n", 1);
+        hash_hosts(&hash, kind->line);
+        hash_message(&hash, memcpy(words, kind->line, strlen(kind->line) + 1));
+        format_id(hash, kind->pattern_id);
+        hash_add(&hash, kind->line, strlen(kind->line) + 1);
+        format_id(hash, kind->message_id);
+}
+
 void error_kind_of(const char *text, size_t n, int exit_status, struct error_kind *ret) {
         uint64_t hash = (FNV_BASIS ^ (uint32_t) exit_status) * FNV_PRIME;
         char copy[TEXT_MAX + 1], *line;
@@ -141,5 +181,5 @@ void error_kind_of(const char *text, size_t n, int exit_status, struct error_kin
                 hash_add(&hash, line, strlen(line));
         else
                 hash_message(&hash, line);
-        (void) snprintf(ret->id, sizeof(ret->id), "%012" PRIx64, (hash * FNV_PRIME) >> 16);
+        set_ids(ret, hash);
 }

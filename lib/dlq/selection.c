@@ -45,7 +45,8 @@ bool failure_filter_matches(const struct failure_filter *f,
         if (!f->kind)
                 return true;
         error_kind_of(job->error, job->error_size, job->exit_status, &kind);
-        return strcasecmp(f->kind, kind.id) == 0;
+        return strcasecmp(f->kind, kind.id) == 0 || strcasecmp(f->kind, kind.pattern_id) == 0 ||
+               strcasecmp(f->kind, kind.message_id) == 0;
 }
 
 void selection_done(struct selection *s) {

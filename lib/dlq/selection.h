@@ -14,7 +14,7 @@
 struct failure_filter {
         const char *task;               /* empty for the jobs that have none */
         const char *error;              /* a part of the error, in any case */
-        const char *kind;               /* see dlq/error-kind.h */
+        const char *kind;               /* any of the ids in dlq/error-kind.h */
         const char *const *more_errors; /* further parts, which must all be there; ends with NULL */
         int64_t since_ms, until_ms;
 };

@@ -153,6 +153,12 @@ END
         http POST /consumer-groups/busy/topics/wide/partitions/0/commit -d '{"offset":0}'
         http POST /consumer-groups/busy/topics/wide/reset -d '{"to":0}'
         problem 400 'needs a "partition"'
+        for wrong in '409 "offsets":[0]' '409 "offsets":[0,1]' '400 "offsets":[0,-1]' '400 "offsets":[0,0],"to":0' '400 "to":"2026-02-31"'; do
+                http POST /consumer-groups/busy/topics/wide/reset -d "{${wrong#* }}"
+                replies "${wrong%% *}"
+        done
+        http POST /consumer-groups/busy/topics/wide/reset -d '{"partition":1,"offsets":[0]}'
+        replies 200 '[.partitions[] | .partition, .new_offset] == [1, 0]'
         http POST /consumer-groups/busy/register -d '{"consumer_id":"m1","topics":["wide"],"session_timeout_ms":600000}'
         http POST /consumer-groups/busy/topics/wide/reset -d '{"to":"end"}'
         problem 409 'has members \(m1\)'

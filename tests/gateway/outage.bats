@@ -46,6 +46,7 @@ reject() { # N REASON
         [ "$(counts)" = '10 10 10' ]
         [ "$(drmqctl dlq errors g "$topic" --json | jq .error_varies | sort | xargs)" = 'false true true' ]
         [ "$(counts --error 'exit status 100' --task mail --since 1h)" = 5 ]
+        [ "$(counts --error order --task mail)" = '1 1 1 1 1' ]
         [ "$(counts --until 1h)$(counts --since 2099-01-01T00:00:00Z)" = '' ]
         http GET "$queue/failures?task=mail"
         replies 200 '[.failures[].count] == [5, 5, 5]'
@@ -67,8 +68,19 @@ reject() { # N REASON
         run -0 drmqctl dlq retry g "$topic" --error REFUSED --task mail --yes
         [[ $output == *"drmqctl groups resume g $topic"* ]]
         drmqctl groups resume g "$topic"
-        [ "$(counts)" = '10 5' ]
+        [ "$(counts)" = '10 1 1 1 1 1' ]
         [ "$(drmq-recv "$topic" -g g -e -f '%k\n' | sort -n | xargs)" = '1 7 13 19 25' ]
+}
+
+@test "the outages of two hosts are two rows, also if their messages contain ids" {
+        send 20
+        # shellcheck disable=SC2016 # the command's variables
+        jobs_fail drmq-recv "$topic" -g g -e --exec 'echo "db$((DRMQ_KEY > 12)).example.org refused order $DRMQ_KEY" >&2; exit 100'
+        wait_until has_dead 20
+        [ "$(counts)" = '12 8' ]
+        [ "$(counts --kind "$(drmqctl dlq errors g "$topic" --json | jq -r .whole_kind | uniq)")" = '12 8' ]
+        drmqctl dlq delete g "$topic" --yes --kind "$(drmqctl dlq errors g "$topic" | grep db0 | cut -f1)"
+        [ "$(counts)" = 8 ]
 }
 
 @test "a change covers what was counted, although jobs die between its requests" {

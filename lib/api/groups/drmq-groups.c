@@ -1372,25 +1372,17 @@ static int reset_single(drmq_client *c,
         return r;
 }
 
-_public_ int drmq_group_reset(drmq_client *c,
-                              const char *group,
-                              const char *topic,
-                              uint32_t partition,
-                              enum drmq_from from,
-                              int64_t value) {
+int client_group_reset_to(drmq_client *c,
+                          const char *group,
+                          const char *topic,
+                          uint32_t partition,
+                          const uint64_t *offsets,
+                          size_t n_offsets) {
         _cleanup_(mem_freep) struct drmq_group_info *alone = NULL;
-        _cleanup_(mem_freep) uint64_t *offsets = NULL;
         struct drmq_group_info *infos;
-        size_t n = 0, n_offsets = 0, n_wanted = 0;
+        size_t n = 0, n_wanted = 0;
         int r, k;
 
-        assert_return(c, -EINVAL);
-        assert_return(group && topic, -EINVAL);
-        assert_return(value >= 0 && from != DRMQ_FROM_POSITION, -EINVAL);
-
-        r = reset_offsets(c, topic, from, value, &offsets, &n_offsets);
-        if (r < 0)
-                return r;
         k = single_gather(c, group, topic, &alone);
         if (k != 0)
                 return k < 0 ? k : reset_single(c, group, topic, partition, offsets, n_offsets);
@@ -1410,6 +1402,24 @@ _public_ int drmq_group_reset(drmq_client *c,
                 return -ENXIO;
         }
         return change_all(c, DRMQ__PROTO__GROUP_CHANGE__GROUP_RESET, infos, n_wanted);
+}
+
+_public_ int drmq_group_reset(drmq_client *c,
+                              const char *group,
+                              const char *topic,
+                              uint32_t partition,
+                              enum drmq_from from,
+                              int64_t value) {
+        _cleanup_(mem_freep) uint64_t *offsets = NULL;
+        size_t n_offsets = 0;
+        int r;
+
+        assert_return(c, -EINVAL);
+        assert_return(group && topic, -EINVAL);
+        assert_return(value >= 0 && from != DRMQ_FROM_POSITION, -EINVAL);
+
+        r = reset_offsets(c, topic, from, value, &offsets, &n_offsets);
+        return r < 0 ? r : client_group_reset_to(c, group, topic, partition, offsets, n_offsets);
 }
 
 /* ---- One message ---- */

@@ -97,7 +97,9 @@ static bool keep_text(drmq_client *c, ProtobufCBinaryData b, const char **ret) {
 }
 
 static bool take_extra(drmq_client *c, const Drmq__Proto__Job *m, struct job_extra *x) {
-        *x = (struct job_extra){ .sent_ms = m->sent_ms, .n_snoozes = m->n_snoozes };
+        *x = (struct job_extra){ .sent_ms = m->sent_ms,
+                                 .delivered_ms = m->delivered_ms,
+                                 .n_snoozes = m->n_snoozes };
         return keep_text(c, m->id, &x->id) && keep_text(c, m->task, &x->task);
 }
 

@@ -19,7 +19,7 @@ struct job_list_extras {
         size_t n_unjoined; /* the unjoined partitions that all pages have passed */
         struct job_extra {
                 const char *id, *task; /* valid UTF-8, or NULL */
-                int64_t sent_ms;
+                int64_t sent_ms, delivered_ms;
                 uint32_t n_snoozes;
         } jobs[DRMQ_JOBS_PAGE_MAX]; /* for each job of the last page */
 };

@@ -4,7 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "dlq/error-kind.h"
+#include "dlq/error-tally.h"
+#include "dlq/selection.h"
 #include "tests/lib/test.h"
 
 #define TRACEBACK(line, error)                                                                                        \
@@ -52,6 +53,74 @@ TEST(each_row_is_one_kind) {
                                 ASSERT_EQ(i, k);
                         else
                                 ASSERT_NE(i, k);
+}
+
+TEST(each_row_is_one_pattern) {
+        static const char *const rows[][2] = {
+                { "HTTP 503 for order 1", "HTTP 503 for order 22" },
+                { "HTTP 402 for order 1", "HTTP 402 for order 22" },
+                { "db1:5432 refused 1", "db1:5432 refused 2." },
+                { "db2:5432 refused 1", "db2:5432 refused 2." },
+                { "10.0.0.1 refused after 1.5s", "10.0.0.1 refused after 2.25s" },
+                { "10.0.0.2 refused after 1.5s", "10.0.0.2 refused after 2.25s" },
+                { "Pool(host='a.example') https://a.example/x/1.pdf",
+                  "Pool(host='a.example') https://a.example/y/b.pdf" },
+                { "Pool(host='b.example') https://a.example/x/1.pdf",
+                  "Pool(host='b.example') https://a.example/y/b.pdf" },
+                { "no mailbox anna.b@example.org", "no mailbox bob.c@mail.test" },
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(rows); i++)
+                for (size_t k = 0; k < ELEMENTSOF(rows); k++) {
+                        const struct error_kind a = kind_of(rows[i][0]), b = kind_of(rows[k][1]);
+
+                        ASSERT_EQ(streq(a.pattern_id, b.pattern_id), i == k);
+                        ASSERT_NE(strcmp(a.message_id, b.message_id), 0);
+                }
+}
+
+TEST(a_row_selects_what_it_counts) {
+        static const unsigned sizes[][3] = {
+                /* hosts, orders, rows */
+                { 2, 1, 2 }, { 2, 5, 10 }, { 2, 6, 2 }, { 8, 1000, 8 }, { 51, 1, 1 },
+        };
+        unsigned short seed[3] = { 4, 5, 6 };
+
+        for (size_t i = 0; i < ELEMENTSOF(sizes); i++) {
+                _cleanup_(error_tally_done) struct error_tally t = {};
+                char texts[500][80];
+                uint64_t n_counted = 0;
+
+                for (size_t k = 0; k < ELEMENTSOF(texts); k++) {
+                        const long host = nrand48(seed) % sizes[i][0],
+                                   order = nrand48(seed) % sizes[i][1];
+                        struct error_kind kind;
+
+                        (void) snprintf(texts[k],
+                                        sizeof(texts[k]),
+                                        "OSError: h%ld.test lost %ld\n  at f (/a.py:1)",
+                                        host,
+                                        order);
+                        kind = kind_of(texts[k]);
+                        ASSERT_EQ(error_tally_add(&t, &kind, "", 0), 0);
+                }
+                ASSERT_EQ(t.n_rows, sizes[i][2]);
+                for (const struct error_row *row = t.rows; row < t.rows + t.n_rows; row++) {
+                        const struct failure_filter filter = { .kind = row->id };
+                        uint64_t n = 0;
+
+                        for (size_t k = 0; k < ELEMENTSOF(texts); k++) {
+                                const struct drmq_job job = { .error = texts[k],
+                                                              .error_size = strlen(texts[k]),
+                                                              .exit_status = -1 };
+
+                                n += failure_filter_matches(&filter, &job, "", 0);
+                        }
+                        ASSERT_EQ(n, row->n);
+                        n_counted += n;
+                }
+                ASSERT_EQ(n_counted, ELEMENTSOF(texts));
+        }
 }
 
 TEST(random_ids_do_not_matter) {

@@ -101,6 +101,11 @@ static bool describe(struct job_call *call, struct group *g, struct job_item *it
         row->n_deliveries = l ? l->delivery : w ? w->n_deliveries : 0;
         row->n_failures = l ? l->n_failures : w ? waiting_n_failures(w) : 0;
         row->n_snoozes = snoozes_of(g, item->offset);
+        if (l && l->begun_usec > 0) {
+                const usec_t age_usec = usec_sub(io_now(call->request->broker->io), l->begun_usec);
+
+                row->delivered_ms = now_ms - (int64_t) (age_usec / USEC_PER_MSEC);
+        }
         if (l)
                 row->member_name = l->member->name;
         else if (w && w->state == WAITING_DELAYED && w->n_failures > 0)

@@ -141,6 +141,8 @@ static void describe_status(struct broker *b,
         m->n_skipped_in_row = status.skips.n_in_row;
         m->unfinished_end = schedule_unfinished_end(b, s, x, &status);
         m->last_state = (char *) schedule_last_state(b, s, x, &status);
+        if (m->last_state[0])
+                m->last_job_end = MAX(status.last_offset, status.run_offset) + 1;
         if (x->no_overlap && (status.skips.has_run || status.run_offset > 0))
                 m->run_end = status.run_offset + 1;
 }

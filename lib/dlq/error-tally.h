@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#pragma once
+
+/*
+ * Counts the failures of one kind by their messages, in bounded memory. A pattern with too many messages becomes one
+ * row, and so does a kind with too many rows.
+ *
+ * I1  As a filter, the id of a row selects exactly those of the added failures that the row counts.
+ */
+
+#include "dlq/error-kind.h"
+
+constexpr size_t TALLY_PATTERN_ROWS_MAX = 5;
+constexpr size_t TALLY_ROWS_MAX = 50;
+
+struct error_row {
+        char id[ERROR_KIND_DIGITS + 1], pattern_id[ERROR_KIND_DIGITS + 1];
+        char line[RUN_TEXT_MAX + 1]; /* of one failure */
+        char task[RUN_TEXT_MAX + 1]; /* empty unless all failures have this one */
+        bool varies;                 /* the row has several messages */
+        uint64_t n;
+        int64_t first_ms, last_ms; /* 0: unknown */
+};
+
+struct error_tally {
+        struct error_kind kind; /* of the first failure */
+        struct error_row *rows;
+        size_t n_rows, n_allocated;
+};
+
+void error_tally_done(struct error_tally *t);
+/* All failures of a tally must have the same @kind->id. @time_ms: 0 if it is unknown. Return: 0; -ENOMEM. */
+int error_tally_add(struct error_tally *t,
+                    const struct error_kind *kind,
+                    const char *task,
+                    int64_t time_ms);
