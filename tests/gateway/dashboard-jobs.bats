@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # The dashboard's Jobs area.
-# shellcheck disable=SC2119 # the node needs no options
+# shellcheck disable=SC2119,SC2030,SC2031 # the node needs no options; each test has its own $DRMQ_BROKERS
 
 load dashboard
 
@@ -29,6 +29,13 @@ last_night() {
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/queues/socket
         start_gateway
         scenario queues
+}
+
+@test "actions do what their dialogs showed, and Back keeps the page, with a Python worker" {
+        start_drmqd_as actions
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/actions/socket
+        start_gateway
+        scenario actions
 }
 
 @test "after a realistic day, names keep their ends, three errors form three groups, and workers are listed" {

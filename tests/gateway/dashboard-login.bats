@@ -16,6 +16,13 @@ load dashboard
         scenario login
 }
 
+@test "users with few rights are offered no link or button that is denied" {
+        start_drmqd_as limited
+        export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/limited/socket
+        start_gateway
+        scenario limited
+}
+
 start_closed_node() { # NAME
         start_drmqd_as "$1"
         export DRMQ_BROKERS=unix:$BATS_FILE_TMPDIR/$1/socket

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useEffect, useLayoutEffect, useRef } from "react";
 import { ConnectionBanner } from "./components/ConnectionBanner";
+import { DialogHost } from "./components/DialogHost";
 import { Empty } from "./components/Empty";
 import { OpenAccessBanner } from "./components/OpenAccessBanner";
 import { QuorumBanner } from "./components/QuorumBanner";
@@ -23,7 +24,9 @@ import { TaskPage } from "./pages/TaskPage";
 import { TopicPage } from "./pages/TopicPage";
 import { TopicsPage } from "./pages/TopicsPage";
 import { TransactionsPage } from "./pages/TransactionsPage";
+import { may, useDenial } from "./permissions";
 import { useSession } from "./session";
+import { currentVisit } from "./visits";
 
 function jobsPageFor(view: string | undefined, topic: string | undefined, item: string | undefined) {
   if (view === "job" && topic && item) return <JobPage key={`${topic}/${item}`} topic={topic} name={item} />;
@@ -68,7 +71,7 @@ function useShortcuts() {
       const page = previous === "g" ? PAGES.find((p) => p.key === event.key) : undefined;
       const search = event.key === "/" ? document.querySelector<HTMLElement>("input[type=search]") : null;
       previous = page ? "" : event.key;
-      if (page) location.hash = `#/${page.path}`;
+      if (page && may(...(page.needs ?? []))) location.hash = `#/${page.path}`;
       search?.focus();
       if (page || search) event.preventDefault();
     }
@@ -81,14 +84,15 @@ export function App() {
   const [page = "", name, tab, item] = useRoute();
   const { session, needsLogin, lacksQuorum } = useSession();
   const main = useRef<HTMLElement>(null);
+  const denial = useDenial()(...(PAGES.find((p) => p.path === page)?.needs ?? []));
   const isFirstPage = useRef(true);
 
   useShortcuts();
   useEffect(() => {
     document.title = [item ?? name, PAGES.find((p) => p.path === page)?.title, "DRMQ"].filter(Boolean).join(" · ");
-    if (!isFirstPage.current) main.current?.focus();
+    if (!isFirstPage.current && !currentVisit().focus) main.current?.focus({ preventScroll: true });
     isFirstPage.current = false;
-    scrollTo(0, 0);
+    scrollTo(0, currentVisit().scroll ?? 0);
   }, [page, name, item]);
 
   if (needsLogin || (lacksQuorum && !session) || page === "login") return <LoginPage />;
@@ -103,8 +107,9 @@ export function App() {
         <OpenAccessBanner />
         <ReadOnlyBanner />
         {page !== "" && page !== "cluster" && <QuorumBanner />}
-        {pageFor(page, name, tab, item)}
+        {denial ? <Empty icon="lock" title={denial} /> : pageFor(page, name, tab, item)}
       </main>
+      <DialogHost />
     </div>
   );
 }

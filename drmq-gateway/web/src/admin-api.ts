@@ -15,6 +15,8 @@ export type Schedule = Schemas["Schedule"];
 const schedulePath = (name: string) => `schedules/${encodeURIComponent(name)}`;
 export const listSchedules = list<Schedule>("schedules", "schedules");
 export const addSchedule = (name: string, body: Requests["addSchedule"]) => request("POST", schedulePath(name), { body });
+export const getSchedule = (name: string) => request<Schedule>("GET", schedulePath(name));
+export const replaceSchedule = (name: string, body: Requests["declareSchedule"]) => request("PUT", schedulePath(name), { body });
 export const changeSchedule = (name: string, action: "pause" | "resume" | "run") => request("POST", `${schedulePath(name)}/${action}`);
 export const removeSchedule = (name: string) => request("DELETE", schedulePath(name));
 
@@ -23,9 +25,7 @@ export const removeSchedule = (name: string) => request("DELETE", schedulePath(n
 export type Reset = Requests["resetGroup"];
 export type ResetRow = Responses["resetGroup"]["partitions"][number];
 
-export async function resetGroup(group: string, topic: string, reset: Reset, isDryRun: boolean) {
-  return (await request<Responses["resetGroup"]>("POST", `${queuePath(group, topic)}/reset`, { body: { ...reset, dry_run: isDryRun } })).partitions;
-}
+export const resetGroup = (group: string, topic: string, body: Reset) => request<Responses["resetGroup"]>("POST", `${queuePath(group, topic)}/reset`, { body });
 export const deleteGroup = (group: string) => request("DELETE", groupPath(group));
 
 // ---- Users ----

@@ -26,11 +26,11 @@ function protectName(path: string): string {
 }
 
 /** Paths are relative, so the gateway can be behind a proxy at any prefix. */
-export async function request<T>(method: string, path: string, options: { body?: object; signal?: AbortSignal } = {}): Promise<T> {
+export async function request<T>(method: string, path: string, options: { body?: object; signal?: AbortSignal; headers?: object } = {}): Promise<T> {
   const signal = options.signal ?? AbortSignal.timeout(TIMEOUT_MS);
   let response;
   try {
-    response = await fetch(protectName(path), { method, signal, headers, body: options.body && JSON.stringify(options.body), cache: "no-store" });
+    response = await fetch(protectName(path), { method, signal, headers: { ...headers, ...options.headers }, body: options.body && JSON.stringify(options.body), cache: "no-store" });
   } catch {
     throw new Error(`The gateway did not respond.${method === "GET" ? "" : " The request may still have taken effect."}`);
   }
@@ -78,8 +78,9 @@ export type Usage = Responses["getTopicUsage"];
 export type HeaderValue = Schemas["Bytes"];
 export type Message = Schemas["Message"];
 
-export const getTopic = (topic: string, signal: AbortSignal) => request<Topic>("GET", topicPath(topic), { signal });
+export const getTopic = (topic: string, signal?: AbortSignal) => request<Topic>("GET", topicPath(topic), { signal });
 export const getUsage = (topic: string, signal: AbortSignal) => request<Usage>("GET", `${topicPath(topic)}/usage`, { signal });
+export const getUsageBefore = (topic: string, ageMs: number, signal: AbortSignal) => request<Usage>("GET", `${topicPath(topic)}/usage?before=-${ageMs}ms`, { signal });
 export const listTopics = async (signal: AbortSignal) => (await request<Responses["listTopicUsage"]>("GET", "admin/topic-usage?all=false", { signal })).topics;
 export const changeSettings = (topic: string, body: Settings) => request("PATCH", `${topicPath(topic)}/settings`, { body });
 export const getReplicas = (topic: string, signal: AbortSignal) => request<Schemas["TopicReplicas"]>("GET", `${topicPath(topic)}/replicas`, { signal });
@@ -88,8 +89,9 @@ export const purgeTopic = (topic: string) => request<Responses["purgeTopic"]>("P
 export const createTopic = (topic: string, body: Requests["createTopic"]) => request("POST", topicPath(topic), { body });
 export const deleteTopic = (topic: string, withDeadLetters: boolean) => request("DELETE", `${topicPath(topic)}?dead_letters=${withDeadLetters}`);
 
+/** It never creates the topic. */
 export function produce(topic: string, body: Schemas["NewMessage"]) {
-  return request<Extract<Responses["produce"], Place>>("POST", `${topicPath(topic)}/produce`, { body });
+  return request<Extract<Responses["produce"], Place>>("POST", `${topicPath(topic)}/produce`, { body, headers: { "Drmq-Needs-Topic": "1" } });
 }
 
 export interface MessageFilter {

@@ -52,6 +52,12 @@ export const dateTime = known((ms) => {
   return `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())} ${clock(ms)}`;
 });
 
+/** The browser's offset from UTC at a time, such as "+05:30". */
+export function zoneOffset(ms: number): string {
+  const minutes = -new Date(ms).getTimezoneOffset();
+  return `${minutes < 0 ? "-" : "+"}${two(Math.floor(Math.abs(minutes) / 60))}:${two(Math.abs(minutes) % 60)}`;
+}
+
 /** A duration in its largest unit only. */
 export const roughly = known((ms) => duration(ms).split(" ").slice(0, 2).join(" "));
 

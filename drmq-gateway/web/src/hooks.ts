@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useCallback, useEffect, useLayoutEffect, useRef, useState, useSyncExternalStore } from "react";
+import { currentVisit } from "./visits";
 
 export const errorText = (error: unknown) => (error instanceof Error ? error.message : String(error));
 
@@ -28,7 +29,18 @@ export function useParameter(name: string): [string, (value: string) => void] {
     const all = parameters();
     if (next) all.set(name, next);
     else all.delete(name);
-    history.replaceState(null, "", [location.hash.split("?")[0] || "#/", String(all)].filter(Boolean).join("?"));
+    history.replaceState(history.state, "", [location.hash.split("?")[0] || "#/", String(all)].filter(Boolean).join("?"));
+    dispatchEvent(new Event("hashchange"));
+  }
+  return [value, change];
+}
+
+/** State that Back and a reload restore, but that a link does not carry. It must survive JSON. */
+export function useKept<T>(name: string): [T | undefined, (value: T | undefined) => void] {
+  const value = useSyncExternalStore(onHashChange, () => currentVisit().values[name] as T | undefined);
+
+  function change(next: T | undefined) {
+    currentVisit().values[name] = next;
     dispatchEvent(new Event("hashchange"));
   }
   return [value, change];

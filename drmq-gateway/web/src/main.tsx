@@ -3,6 +3,7 @@ import { createRoot } from "react-dom/client";
 import { App } from "./App";
 import { watchSession } from "./session";
 import { initialTheme } from "./theme";
+import { watchVisits } from "./visits";
 import "./styles/theme.css";
 import "./styles/layout.css";
 import "./styles/controls.css";
@@ -13,4 +14,7 @@ import "./styles/jobs.css";
 
 document.documentElement.dataset.theme = initialTheme();
 const root = document.getElementById("root");
-void watchSession().then(() => root && createRoot(root).render(<App />));
+void watchSession().then(() => {
+  watchVisits();
+  if (root) createRoot(root).render(<App />);
+});

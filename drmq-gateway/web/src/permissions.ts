@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the user may do, so that a page can disable the rest. The brokers still check every request.
+// What the user may do, so that a page can leave out the rest. The brokers still check every request.
 import type { Resource, Right, Session } from "./api";
-import { useSession } from "./session";
+import { currentSession, useSession } from "./session";
 
-/** "admin", or a right on a topic, group or transactional id. Without a name, a right on any of them is enough. */
-export type Need = "admin" | readonly [right: Right, resource: Resource, name?: string];
+/** A role, or a right on a topic, group or transactional id. Without a name, a right on any of them is enough. */
+export type Need = "admin" | "monitor" | readonly [right: Right, resource: Resource, name?: string];
 
 /** "*" stands for any run of characters. */
 function matches(pattern: string, name: string): boolean {
@@ -40,18 +40,34 @@ function covers(pattern: string, resource: Resource, name: string): boolean {
 }
 
 function has(session: Session, right: Right, resource: Resource, name?: string): boolean {
+  const dead = resource === "topic" && name !== undefined && splitDeadLetters(name);
+  const isDenied = (kind: Resource, subject = "*") => session.denies.some((rule) => rule.resource === kind && rule.rights.includes(right) && matches(rule.pattern, subject));
+
+  if (isDenied(resource, name) || (dead && (isDenied("topic", dead.topic) || isDenied("group", dead.group)))) return false;
   if (session.rules.some((rule) => rule.resource === resource && rule.rights.includes(right) && (name === undefined || covers(rule.pattern, resource, name)))) return true;
   // The rights on a group extend to its dead letters.
-  const dead = resource === "topic" && right !== "write" && name !== undefined && splitDeadLetters(name);
-  return !!dead && has(session, "read", "topic", dead.topic) && has(session, right, "group", dead.group);
+  return !!dead && right !== "write" && has(session, "read", "topic", dead.topic) && has(session, right, "group", dead.group);
 }
 
 function denial(session: Session, need: Need): string | undefined {
-  if (session.read_only && need[0] !== "read") return "This session is read-only.";
+  if (need === "monitor") return session.role !== "user" ? undefined : "Only a monitor or an administrator may see this.";
   if (need === "admin") return session.role === "admin" ? undefined : "Only an administrator may do this.";
   const [right, resource, name] = need;
   if (has(session, right, resource, name)) return undefined;
   return `User ${session.user} may not ${right} ${name === undefined ? `any ${resource}` : `${resource} "${name}"`}.`;
+}
+
+/** For code outside of components. Until the session is known, everything is allowed. */
+export function may(...needs: Need[]): boolean {
+  const session = currentSession();
+  return !session || needs.every((need) => !denial(session, need));
+}
+
+/** Whether lists have all topics or groups. Otherwise an empty list does not mean that there are none. */
+export function useSeesAll(...resources: Resource[]): boolean {
+  const { session } = useSession();
+  if (session?.role !== "user") return true;
+  return resources.every((resource) => session.rules.some((rule) => rule.resource === resource && rule.pattern === "*") && !session.denies.some((rule) => rule.resource === resource));
 }
 
 /** Returns a function that says why the user may not do something, or undefined if all needs are met. */

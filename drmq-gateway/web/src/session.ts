@@ -5,6 +5,7 @@ import { getSession, LoginError, logins, QuorumError, type Session } from "./api
 import { wantFeed } from "./feed";
 import { errorText } from "./hooks";
 import { finishLogin, renewLogin } from "./oidc";
+import { forgetVisits } from "./visits";
 
 const REFRESH_MS = 30_000;
 const RETRY_MS = 2000;
@@ -74,6 +75,7 @@ export async function watchSession() {
 /** After a login or a logout. Loading the page again leaves nothing of the previous user in it. */
 export function restart() {
   if (location.hash === "#/login") history.replaceState(null, "", "#/");
+  forgetVisits();
   location.reload();
 }
 
@@ -82,4 +84,5 @@ function subscribe(listener: () => void) {
   return () => void listeners.delete(listener);
 }
 
+export const currentSession = () => state.session;
 export const useSession = () => useSyncExternalStore(subscribe, () => state);

@@ -61,7 +61,7 @@ await scenario("access", async (page) => {
   await button(page, "Log out").waitFor();
   await go("access");
   await shows(entry(page, "anna"), /1 rule/);
-  assert.ok(await button(page, "Change").isDisabled());
+  assert.equal(await button(page, "Change").count(), 0);
   await go("");
   await shows(region(page, "Needs attention"), /nothing is stuck/);
 });

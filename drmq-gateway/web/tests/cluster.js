@@ -52,6 +52,10 @@ await scenario("", async (page) => {
   await shows(region(page, "Replica lag"), new RegExp(`Node ${killed}\\s+offline`));
   await shows(region(page, "Racks and balance"), new RegExp(`degraded.*No rack.*Node ${killed}\\s+1 replica\\s+down`, "s"));
   await fitsPhone(page, "cluster");
+  await page.setViewportSize({ width: 390, height: 844 });
+  await eventually(async () => assert.ok(await page.locator(".topology").evaluate((svg) => svg.getScreenCTM().a > 0.95)));
+  assert.match(await page.locator(".topology").textContent(), new RegExp(`to ${killed}: no link`));
+  await page.setViewportSize({ width: 1400, height: 900 });
 
   const [second, third] = (await shell("cluster_live")).split("\n");
   await shell(`cluster_kill ${second}`);

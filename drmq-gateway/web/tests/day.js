@@ -6,7 +6,7 @@ import { post, queue } from "./worker.js";
 
 await scenario("jobs/tasks", async (page) => {
   const [main, dialog] = [page.getByRole("main"), page.getByRole("dialog")];
-  const counted = async (error) => Number(await shell(`drmqctl dlq errors workers tasks --error ${error} | cut -f2`));
+  const counted = async (error) => Number(await shell(`drmqctl dlq errors workers tasks --error ${error} --json | jq -s "map(.count) | add"`));
 
   function endIsVisible(name) {
     const [text, box, cell] = [name.firstChild, name, name.closest("td")].map((element) => element.getBoundingClientRect());

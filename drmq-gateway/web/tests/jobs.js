@@ -75,7 +75,7 @@ await scenario("topics", async (page) => {
   await act(page, page, "Add schedule", { Name: "nightly", Topic: "mail", When: "0 3 1 1 *", Value: "report" });
   await act(page, entry(page, "nightly"), "Run now");
   await act(page, entry(page, "nightly"), "Pause");
-  await shows(entry(page, "nightly"), /paused.*0 3 1 1 \* \(UTC\).*last job: (ready|running|done|ended)/s);
+  await shows(entry(page, "nightly"), /paused.*0 3 1 1 \* \(UTC\).*Last job: 0:4, (ready|running|done|ended)/s);
   await fitsPhone(page, "schedules");
   await act(page, entry(page, "nightly"), "Remove");
   await shows(page.getByRole("main"), /No schedules/);

@@ -56,6 +56,7 @@ await scenario("", async (page) => {
 
   // The pages of the history have each of the 461 runs of the three queues once.
   await link(page, "History").click();
+  await page.getByLabel("Time").selectOption("Any time");
   for (const n of [1, 2, 3, 4, 5]) {
     await shows(main, new RegExp(`Page ${n}`));
     await eventually(async () => assert.equal(await page.getByRole("table").getAttribute("aria-rowcount"), n < 5 ? "101" : "62"));
@@ -63,7 +64,7 @@ await scenario("", async (page) => {
   }
   await button(page, "Failed").click();
   await page.getByLabel("Task", { exact: true }).selectOption("shop.charge");
-  await shows(firstRow("History"), /invoice-4711.*dead\s+CardError: <b>expired<\/b>$/s);
+  await shows(region(page, "History").locator("tbody"), /^invoice-4711[^<]*dead\s+CardError: <b>expired<\/b>$/m);
   await fitsPhone(page, "history");
   await page.getByLabel("Time").selectOption("Last hour");
   await shows(main, /No runs match/);
@@ -99,7 +100,7 @@ await scenario("", async (page) => {
   // Retry the jobs that one outage killed, and no others.
   await journey(4, async () => {
     await link(page, "Failures").click();
-    await shows(region(page, "Failures").getByRole("listitem").first(), /2 tasks\s+301 jobs.*ConnectionRefusedError.*shop.welcome\s+300 jobs/s);
+    await shows(region(page, "Failures").getByRole("listitem").first(), /2 tasks\s+301 jobs.*smtp1.example.org\s+101 jobs.*smtp13.*shop.welcome\s+300 jobs/s);
     await fitsPhone(page, "failures");
     await button(page, "Retry all 301").click();
     await button(dialog, "Retry all 301").click();

@@ -31,13 +31,13 @@ await scenario("topics", async (page) => {
   assert.ok(cookie.httpOnly && cookie.sameSite === "Strict" && cookie.value.startsWith("drmq_"));
   assert.doesNotMatch(await page.evaluate("document.cookie + JSON.stringify([localStorage, sessionStorage])"), /secret|drmq_/);
 
-  assert.ok(await button(page, "Create topic").isDisabled());
+  assert.equal(await button(page, "Create topic").count(), 0);
   await page.goto(`${process.env.url}/#/topics/orders/settings`);
-  await shows(region(page, "Delete data"), /User reader may not manage topic "orders"/);
-  for (const name of ["Send message", "Edit", "Purge messages", "Delete topic"]) assert.ok(await button(page, name).isDisabled(), name);
+  await shows(region(page, "Settings"), /Maximum age/);
+  for (const name of ["Send message", "Edit", "Purge messages", "Delete topic"]) assert.equal(await button(page, name).count(), 0, name);
   await shell("drmqctl acl allow reader write --topic 'o*d*s'");
   await page.reload();
-  await shows(region(page, "Delete data"), /may not manage/);
+  await shows(region(page, "Settings"), /Maximum age/);
   assert.ok(await button(page, "Send message").isEnabled());
 
   await page.goto(`${process.env.url}/#/topics/secrets`);

@@ -20,7 +20,7 @@ async function run(page) {
   const lists = (expected) => eventually(async () => assert.deepEqual(await offsets(), expected));
   const down = (from, n) => Array.from({ length: n }, (_, i) => from - i);
   async function search(by, term) {
-    await page.getByLabel("Search by").selectOption(by);
+    if ((await page.getByLabel("Search by").inputValue() || "text") !== by.toLowerCase()) await page.getByLabel("Search by").selectOption(by);
     await page.getByLabel("Search for").fill(term);
     await button(page, "Search").click();
   }
@@ -53,6 +53,15 @@ async function run(page) {
   await search("Text", "99}");
   assert.equal((await save("Export all")).length, 300);
   await shows(messages, /Saved 300 messages/);
+  for (const found of [100, 150]) {
+    await button(page, "Search further").click();
+    await shows(messages, new RegExp(`Stopped: ${found} found in [\\d,]+ messages, 50 of them on this page`));
+  }
+  await page.reload();
+  await button(page, "Newer messages").click();
+  await shows(messages, /Stopped: 100 found/);
+  await page.getByLabel("Search for").fill("other");
+  await shows(messages, /Not applied yet: the list shows the matches of “99}”/);
   await search("Text", "needle");
   await shows(messages, /Finished: 1 found in 30,001 messages.*vip\s+A Needle/s);
   await search("Key", "customer-7");
@@ -65,8 +74,10 @@ async function run(page) {
   await shows(messages, /reached its limit, and has only the newest 1 message/);
   await fitsPhone(page, "search");
   await button(page, "Search further").click();
-  await shows(messages, /: 0 found/);
+  await shows(messages, /: 1 found in [\d,]+ messages, 0 of them on this page/);
 
+  await search("Text", "needle");
+  await shows(messages, /1 found in [\d,]+ messages\n/);
   await page.route("**/messages?*", () => {}, { times: 1 }); // never responds
   await search("Text", "order");
   await button(page, "Cancel").click();
@@ -83,10 +94,29 @@ async function run(page) {
   await letTimePassUntil(time, "the next message must be later than that");
   await shell("drmq-send orders late");
   await page.getByLabel("Search for").fill("");
-  await page.getByLabel("From time").fill(new Date(time + 330 * 60_000).toISOString().slice(0, 19).replace(/:00$/, ""));
+  const localTime = new Date(time + 330 * 60_000).toISOString().slice(0, 19).replace(/:00$/, "");
+  await page.getByLabel("From time").fill(localTime);
   await button(page, "Go to").click();
   await eventually(async () => assert.deepEqual(await messages.locator("summary > :nth-child(6)").allInnerTexts(), ["late"]));
   await button(page, "Older messages").click();
   await shows(messages.locator("summary").first(), /A Needle/);
   await fitsPhone(page, "messages");
+
+  // A search begins anew after "Go to". "Go to" during a search limits it and its export, and says so.
+  async function goToTime() {
+    await page.getByLabel("From time").fill(localTime);
+    await button(page, "Go to").click();
+  }
+  await goToTime();
+  await page.getByLabel("Search at most").selectOption("1000000");
+  await search("Text", "le");
+  await shows(messages, /Finished: 1 found in 30,002 messages.*A Needle/s);
+  await search("Text", "a");
+  await shows(messages, /Finished: 2 found/);
+  await goToTime();
+  await shows(messages, /Finished: 1 found in 1 message from \d{4}-.* on\s+Search earlier messages too/);
+  assert.deepEqual((await save("Export from there")).map((m) => m.value), ["late"]);
+  await fitsPhone(page, "search-from");
+  await button(page, "Search earlier messages too").click();
+  await shows(messages, /Finished: 2 found/);
 }

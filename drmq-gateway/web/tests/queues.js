@@ -92,7 +92,7 @@ await scenario("jobs", async (page) => {
   await search(ID);
   await shows(region(page, "Details"), /shop.welcome\s+Queue\s+mail/);
   assert.equal(await page.getByRole("heading", { level: 1 }).innerText(), ID);
-  for (const name of ["Run now", "Cancel job"]) assert.ok(await button(page, name).isDisabled(), name);
+  for (const name of ["Run now", "Cancel job"]) assert.equal(await button(page, name).count(), 0, name);
 
   await shell("drmqctl config set history.max_size off");
   await go(page, "jobs/tasks");

@@ -55,10 +55,10 @@ await scenario("topics", async (page) => {
   await succeed();
   await succeed();
   await post(`${queue}/nack`, { lease: await receive(), reject: true });
-  await shows(batches, /0:0\s+tasks workers\s+running\s+3 of 4\s+2\s+1\s/);
+  await shows(batches, /0:0\s+shop.resize\s+tasks workers\s+running\s+3 of 4\s+2\s+1\s/);
   await fitsPhone(page, "batches");
   await succeed();
-  await shows(batches, /0:0\s+tasks workers\s+failed\s+4 of 4\s+3\s+1\s/);
+  await shows(batches, /0:0\s+shop.resize\s+tasks workers\s+failed\s+4 of 4\s+3\s+1\s/);
   await link(batches, "0:0").click();
   await shows(region(page, "Jobs"), /0:8\s+done\s+1\s+0:9\s+dead/);
   await fitsPhone(page, "batch");
@@ -73,7 +73,7 @@ await scenario("topics", async (page) => {
   await shell("drmqctl topics alter tasks --retention 1s");
   await eventually(async () => assert.equal(await shell("drmq-recv tasks --from beginning -e"), ""));
   await page.reload();
-  await shows(region(page, "Arguments"), /no longer stored/);
+  await shows(region(page, "Arguments"), /no longer stored.*deletes messages after 1 s/s);
   await link(page, "Job 0:8 of tasks").click();
   await shows(region(page, "Result"), /1/);
 });

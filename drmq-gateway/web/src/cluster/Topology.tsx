@@ -2,8 +2,9 @@
 import { useId } from "react";
 import { CROWN } from "../components/Icon";
 import { color, latency } from "../format";
+import { useSize } from "../hooks";
 import type { Cluster, ClusterEvent, ClusterNode, Sample, Shard } from "../telemetry";
-import { arrange, BOX_WIDTH, boxHeight, CHIP, chipOffset, connect, recentElections } from "./layout";
+import { arrange, arrangeInRows, BOX_WIDTH, boxHeight, CHIP, chipOffset, connect, linkLines, recentElections, SCALE_MIN } from "./layout";
 import { NodeBox } from "./NodeBox";
 
 interface Props {
@@ -30,17 +31,21 @@ function arrows(shards: Shard[], from: number, to: number) {
 
 const linkBetween = (a: ClusterNode, b: ClusterNode) => a.links.find((l) => l.id === b.id) ?? b.links.find((l) => l.id === a.id);
 
-/** Draws nodes, their links and replicas. A shard's crown moves to the winner of an election. */
+/** Draws nodes, their links and replicas. A shard's crown moves to the winner of an election. If there is no room for lines, it lists the links. */
 export function Topology({ cluster, shards, events, sample }: Props) {
   const id = useId();
   const height = boxHeight(shards.length);
-  const drawing = arrange(cluster.nodes.length, height);
+  const [ref, { width }] = useSize<HTMLDivElement>();
+  const ellipse = arrange(cluster.nodes.length, height);
+  const isInRows = width > 0 && width < ellipse.width * SCALE_MIN;
+  const drawing = isInRows ? arrangeInRows(cluster.nodes.length, height, Math.max(width, BOX_WIDTH + 24)) : ellipse;
+  const vacancyY = isInRows ? 18 : drawing.height * 0.56;
   const placed = cluster.nodes.map((node, i) => ({ node, center: drawing.centers[i] ?? { x: 0, y: 0 } }));
-  const pairs = placed.flatMap((from) => placed.filter((to) => to !== from).map((to) => ({ from, to, key: `${from.node.id}-${to.node.id}` })));
+  const pairs = isInRows ? [] : placed.flatMap((from) => placed.filter((to) => to !== from).map((to) => ({ from, to, key: `${from.node.id}-${to.node.id}` })));
   const elections = recentElections(cluster, events).filter((event) => shards.some((shard) => shard.id === event.shard));
   const description = shards.map((s) => `Shard ${s.id} ${s.leader === null ? "has no leader" : `is led by node ${s.leader}`}.`).join(" ");
 
-  return (
+  const picture = (
     <svg className="topology" viewBox={`0 0 ${drawing.width} ${drawing.height}`} style={{ maxHeight: drawing.height * 1.05 }} role="img" aria-label={description}>
       <marker id={id} viewBox="0 0 10 10" refX={7} refY={5} markerWidth={4.5} markerHeight={4.5} orient="auto">
         <path d="M0 0 10 5 0 10z" fill="context-stroke" />
@@ -90,12 +95,27 @@ export function Topology({ cluster, shards, events, sample }: Props) {
           won={elections.filter((event) => event.node === node.id)}
         />
       ))}
+      {isInRows &&
+        placed.flatMap(({ node, center }) =>
+          linkLines(cluster.nodes.filter((other) => other !== node)).map(({ y, links }) => (
+            <text key={`${node.id}-${y}`} className="links" x={center.x} y={center.y + height / 2 + y} textAnchor="middle">
+              {links.map((other, i) => {
+                const link = linkBetween(node, other);
+                return (
+                  <tspan key={other.id} className={link ? undefined : "broken"}>
+                    {i > 0 && " · "}to {other.id}: {link ? latency(link.rtt_usec / 1000 || null) : "no link"}
+                  </tspan>
+                );
+              })}
+            </text>
+          )),
+        )}
       {shards.map((shard, n) => {
         // While there is no leader, the crown waits in the middle.
         const center = placed.find(({ node }) => node.id === shard.leader)?.center;
         const chip = chipOffset(n);
         const x = center ? center.x - BOX_WIDTH / 2 + chip.x + CHIP.width - 4 : drawing.width / 2 + (n - (shards.length - 1) / 2) * 26;
-        const y = center ? center.y - height / 2 + chip.y : drawing.height * 0.56;
+        const y = center ? center.y - height / 2 + chip.y : vacancyY;
         return (
           <g key={shard.id} className={center ? "crown" : "crown vacant"} style={{ transform: `translate(${x}px, ${y}px)`, color: color(shard.id) }}>
             <circle r={9} />
@@ -104,10 +124,11 @@ export function Topology({ cluster, shards, events, sample }: Props) {
         );
       })}
       {shards.some((shard) => shard.leader === null) && (
-        <text className="vacancy" x={drawing.width / 2} y={drawing.height * 0.56 + 30} textAnchor="middle">
+        <text className="vacancy" x={drawing.width / 2} y={vacancyY + 30} textAnchor="middle">
           No leader
         </text>
       )}
     </svg>
   );
+  return <div ref={ref} className="topology-frame">{picture}</div>;
 }

@@ -30,6 +30,20 @@ export function arrange(n: number, height: number) {
   return { centers, width, height: Math.max(...centers.map((p) => p.y)) + height / 2 + 24 };
 }
 
+/** A drawing that would be scaled below this share of its size is hard to read. */
+export const SCALE_MIN = 0.72;
+const GRID = { gap: 24, top: 56, perLine: 3, line: 17 };
+
+export const linkLines = <T>(links: T[]) => Array.from({ length: Math.ceil(links.length / GRID.perLine) }, (_, i) => ({ y: 18 + i * GRID.line, links: links.slice(i * GRID.perLine, (i + 1) * GRID.perLine) }));
+
+/** Like arrange(), but in rows that fit into `width`. Each box has room for news above it, and for its links below it. */
+export function arrangeInRows(n: number, height: number, width: number) {
+  const columns = Math.max(1, Math.min(n, Math.floor(width / (BOX_WIDTH + GRID.gap))));
+  const pitch = height + 44 + Math.ceil((n - 1) / GRID.perLine) * GRID.line;
+  const centers = Array.from({ length: n }, (_, i) => ({ x: (width * ((i % columns) + 0.5)) / columns, y: GRID.top + 36 + Math.floor(i / columns) * pitch + height / 2 }));
+  return { centers, width, height: GRID.top + Math.ceil(n / columns) * pitch + 8 };
+}
+
 /** The top left corner of the n-th shard, relative to the top left corner of its box. */
 export const chipOffset = (n: number): Position => ({
   x: CHIP.left + (n % CHIP.perRow) * (CHIP.width + CHIP.gap),

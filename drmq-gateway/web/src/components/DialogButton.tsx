@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useState, type ReactNode } from "react";
-import { createPortal } from "react-dom";
+import type { ReactNode } from "react";
 import type { Need } from "../permissions";
 import { ActionButton } from "./ActionButton";
+import { openDialog } from "./DialogHost";
 import { FormDialog } from "./FormDialog";
 
 interface Props {
@@ -17,16 +17,13 @@ interface Props {
   children: ReactNode;
 }
 
-/** A button that opens a form or a confirmation. The dialog is rendered outside of it, so the button can be in a table. */
+/** A button that opens a form or a confirmation. */
 export function DialogButton({ needs, className, onSubmit, onDone, ...dialog }: Props) {
-  const [isOpen, setOpen] = useState(false);
+  const open = () => openDialog((onClose) => <FormDialog {...dialog} onSubmit={(field, isChanged) => onSubmit(field, isChanged).then(onDone)} onClose={onClose} />);
 
   return (
-    <>
-      <ActionButton needs={needs} className={className} onClick={() => setOpen(true)}>
-        {dialog.action}
-      </ActionButton>
-      {isOpen && createPortal(<FormDialog {...dialog} onSubmit={(field, isChanged) => onSubmit(field, isChanged).then(onDone)} onClose={() => setOpen(false)} />, document.body)}
-    </>
+    <ActionButton needs={needs} className={className} onClick={open}>
+      {dialog.action}
+    </ActionButton>
   );
 }

@@ -3,6 +3,8 @@ import type { ReactNode } from "react";
 
 interface Props {
   name: string;
+  /** Needed if several entries have the same name. */
+  id?: string;
   href?: string;
   /** Shown after the name, such as the task of a job. */
   subject?: string | null;
@@ -15,9 +17,9 @@ interface Props {
 }
 
 /** An item of a list whose text is too long for a table. */
-export function Entry({ name, href, subject, badge, facts, problem, actions, children }: Props) {
+export function Entry({ name, id, href, subject, badge, facts, problem, actions, children }: Props) {
   return (
-    <li className="entry" aria-label={name}>
+    <li className="entry" aria-label={name} data-key={id ?? name}>
       <header>
         <strong>{href ? <a href={href}>{name}</a> : name}</strong>
         {subject && <strong><bdi>{subject}</bdi></strong>}

@@ -14,11 +14,13 @@ interface Props {
   /** The dialog closes if this succeeds, and shows the error if it fails. */
   onSubmit: (field: (name: string) => string, isChanged: (name: string) => boolean) => Promise<unknown>;
   onClose: () => void;
+  /** For an action that can stop part of the way. Any other cannot be cancelled once it has begun. */
+  onStop?: () => void;
   children: ReactNode;
 }
 
-/** A modal form or confirmation. The browser keeps the focus inside it, and Escape closes it. */
-export function FormDialog({ title, action, confirmName, isDisabled, onSubmit, onClose, children }: Props) {
+/** A modal form or confirmation. The browser keeps the focus inside it, and Escape closes it unless its action is under way. */
+export function FormDialog({ title, action, confirmName, isDisabled, onSubmit, onClose, onStop, children }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
   const confirmation = useRef<HTMLInputElement>(null);
   const initial = useRef(new FormData());
@@ -34,10 +36,23 @@ export function FormDialog({ title, action, confirmName, isDisabled, onSubmit, o
     initial.current = new FormData(dialog.current?.querySelector("form") ?? undefined);
   }, []);
 
+  useEffect(() => {
+    // A browser ignores a handler of "cancel" at the second Escape, and the focus is outside while the button is disabled.
+    const keepOpen = (event: KeyboardEvent) => isBusy && event.key === "Escape" && event.preventDefault();
+    const leave = () => isBusy || dialog.current?.close();
+    addEventListener("keydown", keepOpen);
+    addEventListener("popstate", leave);
+    return () => {
+      removeEventListener("keydown", keepOpen);
+      removeEventListener("popstate", leave);
+    };
+  }, [isBusy]);
+
   async function submit(event: FormEvent<HTMLFormElement>) {
     const form = new FormData(event.currentTarget);
     event.preventDefault();
     setBusy(true);
+    setError(undefined);
     try {
       await onSubmit((name) => String(form.get(name) ?? ""), (name) => form.get(name) !== initial.current.get(name));
       dialog.current?.close();
@@ -48,7 +63,7 @@ export function FormDialog({ title, action, confirmName, isDisabled, onSubmit, o
   }
 
   return (
-    <dialog ref={dialog} aria-labelledby={titleId} onClose={onClose}>
+    <dialog ref={dialog} aria-labelledby={titleId} aria-busy={isBusy} onCancel={(event) => isBusy && event.preventDefault()} onClose={onClose}>
       <form onSubmit={(event) => void submit(event)}>
         <h2 id={titleId}>{title}</h2>
         {children}
@@ -59,8 +74,9 @@ export function FormDialog({ title, action, confirmName, isDisabled, onSubmit, o
         )}
         <Notice>{error}</Notice>
         <div className="actions">
-          <button type="button" className="button" onClick={() => dialog.current?.close()}>
-            Cancel
+          {isBusy && <small role="status">{onStop ? "Under way" : "Under way; it can no longer be cancelled"}</small>}
+          <button type="button" className="button" disabled={isBusy && !onStop} onClick={isBusy ? onStop : () => dialog.current?.close()}>
+            {isBusy && onStop ? "Stop" : "Cancel"}
           </button>
           <button className={`button ${confirmName === undefined ? "primary" : "danger"}`} disabled={isBusy || isDisabled || (confirmName !== undefined && typed !== confirmName)}>
             {action}

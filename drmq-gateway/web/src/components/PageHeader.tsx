@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { ReactNode } from "react";
+import { lastAddress } from "../visits";
 import { Icon } from "./Icon";
 
 interface Props {
@@ -13,7 +14,7 @@ export function PageHeader({ title, parent, badge, children }: Props) {
   return (
     <header className="page-header">
       {parent && (
-        <a className="parent" href={parent.href}>
+        <a className="parent" href={lastAddress(parent.href)}>
           {parent.title}
           <Icon name="right" />
         </a>

@@ -2,12 +2,13 @@
 import { useState } from "react";
 import { useFeed } from "../feed";
 import { compact } from "../format";
+import { useDenial, type Need } from "../permissions";
 import { chooseTheme, initialTheme } from "../theme";
 import { Account } from "./Account";
 import { HEALTH } from "./HealthSummary";
-import { Icon } from "./Icon";
+import { Icon, type IconName } from "./Icon";
 
-export const PAGES = [
+export const PAGES: { path: string; title: string; icon: IconName; key: string; needs?: Need[] }[] = [
   { path: "", title: "Overview", icon: "overview", key: "o" },
   { path: "jobs", title: "Jobs", icon: "jobs", key: "j" },
   { path: "cluster", title: "Cluster", icon: "cluster", key: "c" },
@@ -16,14 +17,15 @@ export const PAGES = [
   { path: "schedules", title: "Schedules", icon: "clock", key: "s" },
   { path: "transactions", title: "Transactions", icon: "link", key: "x" },
   { path: "mirrors", title: "Mirrors", icon: "redo", key: "m" },
-  { path: "cold", title: "Cold storage", icon: "inbox", key: "b" },
+  { path: "cold", title: "Cold storage", icon: "inbox", key: "b", needs: ["monitor"] },
   { path: "access", title: "Access", icon: "lock", key: "a" },
-] as const;
+];
 
 const STATUS = { connecting: "Connecting", unreachable: "Cluster unreachable", disconnected: "Disconnected" };
 
 export function Sidebar({ current }: { current: string }) {
   const { status, cluster } = useFeed();
+  const denial = useDenial();
   const [theme, setTheme] = useState(initialTheme);
   const other = theme === "dark" ? "light" : "dark";
   const health = status === "live" && cluster ? HEALTH[cluster.health.state] : undefined;
@@ -36,7 +38,7 @@ export function Sidebar({ current }: { current: string }) {
         DRMQ
       </a>
       <nav aria-label="Pages">
-        {PAGES.map((page) => (
+        {PAGES.filter((page) => !denial(...(page.needs ?? []))).map((page) => (
           <a key={page.path} href={`#/${page.path}`} aria-current={page.path === current ? "page" : undefined} title={`Shortcut: g, then ${page.key}`}>
             <Icon name={page.icon} />
             {page.title}

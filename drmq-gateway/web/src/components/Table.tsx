@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useMemo, useState, type KeyboardEvent, type ReactNode } from "react";
-import { useSize } from "../hooks";
+import { Fragment, useLayoutEffect, useMemo, useState, type KeyboardEvent, type MouseEvent, type ReactNode } from "react";
+import { useKept, useSize } from "../hooks";
+import { currentVisit } from "../visits";
 
 export interface Column<T> {
   title: string;
@@ -11,6 +12,8 @@ export interface Column<T> {
   width?: string;
   /** In a stacked table, the cell has a line of its own. */
   isWide?: boolean;
+  /** A long text continues on a second line. */
+  wraps?: boolean;
 }
 
 interface Props<T> {
@@ -26,6 +29,8 @@ interface Props<T> {
   descendingBy?: string;
   /** Below this width, the table is stacked. */
   minWidth?: number;
+  /** A text below the row, of any length. Such a table renders all of its rows. */
+  detail?: (row: T) => ReactNode;
 }
 
 const ROW_HEIGHT = 41;
@@ -43,18 +48,33 @@ function stack<T>(columns: Column<T>[]) {
 /** Arrow keys move the focus between the links of neighboring rows. */
 function moveFocus(event: KeyboardEvent) {
   const row = event.target instanceof Element ? event.target.closest("tr") : null;
-  const next = { ArrowDown: row?.nextElementSibling, ArrowUp: row?.previousElementSibling }[event.key];
+  const rows = [...event.currentTarget.querySelectorAll("tr[data-key]")];
+  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  const next = row && step ? rows[rows.indexOf(row) + step] : undefined;
   const target = next?.querySelector<HTMLElement>("a, button");
   if (!target) return;
   event.preventDefault();
   target.focus();
 }
 
+/** A cell that is cut off shows its whole text as a tooltip. */
+function explainCut({ target }: MouseEvent) {
+  const cell = target instanceof Element ? target.closest<HTMLElement>(".wraps, td") : null;
+  if (cell) cell.title = cell.scrollWidth > cell.clientWidth || cell.scrollHeight > cell.clientHeight + 1 ? cell.innerText : "";
+}
+
+const scrollName = (label: string) => `scroll of ${label}`;
+
+function keepScroll(label: string, top: number) {
+  currentVisit().values[scrollName(label)] = top;
+}
+
 /** A sortable table that renders only the rows in view, so the number of rows hardly matters. If its columns do not fit, it stacks them. */
-export function Table<T>({ label, columns, rows, rowKey, empty, isTall, descendingBy, minWidth = TABLE_WIDTH_MIN }: Props<T>) {
+export function Table<T>({ label, columns, rows, rowKey, empty, isTall, descendingBy, minWidth = TABLE_WIDTH_MIN, detail }: Props<T>) {
   const [ref, { width, height }] = useSize<HTMLDivElement>();
   const [topRow, setTopRow] = useState(0);
-  const [order, setOrder] = useState(descendingBy ? { title: descendingBy, sign: -1 } : undefined);
+  const [chosenOrder, setOrder] = useKept<{ title: string; sign: number }>(`order of ${label}`);
+  const order = useMemo(() => chosenOrder ?? (descendingBy ? { title: descendingBy, sign: -1 } : undefined), [chosenOrder, descendingBy]);
   const sortKey = columns.find((column) => column.title === order?.title)?.sort;
 
   const sorted = useMemo(() => {
@@ -68,15 +88,25 @@ export function Table<T>({ label, columns, rows, rowKey, empty, isTall, descendi
   const isStacked = width > 0 && columns.length > 2 && width < Math.max(columns.length * COLUMN_WIDTH, minWidth);
   const stacked = stack(columns);
   const rowHeight = isStacked ? stacked.height : ROW_HEIGHT;
-  const span = Math.ceil(height / rowHeight) + 2 * EXTRA_ROWS;
+  const span = detail ? sorted.length : Math.ceil(height / rowHeight) + 2 * EXTRA_ROWS;
   const first = Math.max(0, Math.min(topRow - EXTRA_ROWS, sorted.length - span));
   const visible = sorted.slice(first, first + span);
+
+  const isLaidOut = rows.length > 0 && width > 0;
+  useLayoutEffect(() => {
+    if (isLaidOut) ref.current?.scrollTo(0, Number(currentVisit().values[scrollName(label)] ?? 0));
+  }, [isLaidOut, label, ref]);
+
+  function onScroll({ scrollTop }: Element) {
+    if (isLaidOut) keepScroll(label, scrollTop);
+    setTopRow(Math.floor(scrollTop / rowHeight));
+  }
 
   const sortBy = ({ title, isNumber }: Column<T>) => setOrder({ title, sign: order?.title === title ? -order.sign : isNumber ? -1 : 1 });
   const spacer = (n: number) => n > 0 && <tr aria-hidden="true" style={{ height: n * rowHeight }} />;
 
   return (
-    <div ref={ref} className={isTall ? "table tall" : "table"} onScroll={(e) => setTopRow(Math.floor(e.currentTarget.scrollTop / rowHeight))}>
+    <div ref={ref} className={isTall ? "table tall" : "table"} onScroll={(e) => onScroll(e.currentTarget)}>
       {rows.length === 0 ? (
         empty
       ) : (
@@ -95,21 +125,28 @@ export function Table<T>({ label, columns, rows, rowKey, empty, isTall, descendi
               ))}
             </tr>
           </thead>
-          <tbody onKeyDown={moveFocus}>
+          <tbody onKeyDown={moveFocus} onMouseOver={explainCut}>
             {spacer(first)}
             {visible.map((row, i) => (
-              <tr key={rowKey(row)} aria-rowindex={first + i + 2} style={{ height: rowHeight }}>
-                {columns.map((column, k) => {
-                  const cell = column.cell(row);
-                  // A name in the first cell explains itself, but a number does not.
-                  const label = k > 0 || typeof cell === "number" ? column.title : undefined;
-                  return (
-                    <td key={column.title} data-label={label} data-paired={stacked.paired.includes(column) || undefined} className={column.isNumber ? "number" : undefined}>
-                      {cell}
-                    </td>
-                  );
-                })}
-              </tr>
+              <Fragment key={rowKey(row)}>
+                <tr data-key={rowKey(row)} aria-rowindex={first + i + 2} style={{ height: rowHeight }}>
+                  {columns.map((column, k) => {
+                    const cell = column.cell(row);
+                    // A name in the first cell explains itself, but a number does not.
+                    const label = k > 0 || typeof cell === "number" ? column.title : undefined;
+                    return (
+                      <td key={column.title} data-label={label} data-paired={stacked.paired.includes(column) || undefined} className={column.isNumber ? "number" : undefined}>
+                        {column.wraps && !isStacked ? <div className="wraps">{cell}</div> : cell}
+                      </td>
+                    );
+                  })}
+                </tr>
+                {!!detail?.(row) && (
+                  <tr className="detail">
+                    <td colSpan={columns.length}>{detail(row)}</td>
+                  </tr>
+                )}
+              </Fragment>
             ))}
             {spacer(sorted.length - first - visible.length)}
           </tbody>

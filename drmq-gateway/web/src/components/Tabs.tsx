@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 interface Props {
   base: string;
-  tabs: readonly (readonly [id: string, title: string])[];
+  tabs: readonly (readonly [id: string, title: string, href?: string])[];
   current: string;
 }
 
@@ -9,8 +9,8 @@ interface Props {
 export function Tabs({ base, tabs, current }: Props) {
   return (
     <nav className="tabs" aria-label="Sections">
-      {tabs.map(([id, title]) => (
-        <a key={id} href={`${base}/${id}`} aria-current={id === current ? "page" : undefined}>
+      {tabs.map(([id, title, href]) => (
+        <a key={id} href={href ?? `${base}/${id}`} aria-current={id === current ? "page" : undefined}>
           {title}
         </a>
       ))}

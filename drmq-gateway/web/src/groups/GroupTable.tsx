@@ -26,15 +26,16 @@ export function GroupTable({ rows, empty, isTall }: { rows: GroupRow[]; empty: R
       rowKey={(row) => `${row.group}/${row.topic}`}
       empty={empty}
       isTall={isTall}
+      minWidth={900}
       columns={[
-        { title: "Group", sort: (row) => row.group, cell: (row) => <a href={link("groups", row.group)}>{row.group}</a>, width: "15%" },
-        { title: "Topic", sort: (row) => row.topic, cell: (row) => <a href={link("topics", row.topic)}>{row.topic}</a>, width: "15%" },
+        { title: "Group", sort: (row) => row.group, cell: (row) => <a href={link("groups", row.group)}>{row.group}</a>, wraps: true },
+        { title: "Topic", sort: (row) => row.topic, cell: (row) => <a href={link("topics", row.topic)}>{row.topic}</a>, wraps: true, isWide: true },
         { title: "Kind", sort: (row) => row.kind, cell: (row) => KINDS[row.kind], width: "116px" },
         { title: "State", sort: (row) => stateOf(row).text, cell: (row) => <Badge tone={stateOf(row).tone}>{stateOf(row).text}</Badge>, width: "122px" },
-        { title: "Members", sort: (row) => row.members, cell: (row) => count(row.kind === "offsets" ? null : row.members), isNumber: true },
-        { title: "Leased", sort: (row) => row.leased ?? -1, cell: (row) => count(row.leased), isNumber: true },
-        { title: "Dead", sort: (row) => row.dead ?? -1, cell: (row) => count(row.dead), isNumber: true },
-        { title: "Lag", sort: (row) => row.lag ?? -1, cell: (row) => (row.lag === null ? "unknown" : <Bar fraction={row.lag / highest} label={count(row.lag)} />), isNumber: true, width: "18%" },
+        { title: "Members", sort: (row) => row.members, cell: (row) => count(row.kind === "offsets" ? null : row.members), isNumber: true, width: "90px" },
+        { title: "Leased", sort: (row) => row.leased ?? -1, cell: (row) => count(row.leased), isNumber: true, width: "76px" },
+        { title: "Dead", sort: (row) => row.dead ?? -1, cell: (row) => count(row.dead), isNumber: true, width: "76px" },
+        { title: "Lag", sort: (row) => row.lag ?? -1, cell: (row) => (row.lag === null ? "unknown" : <Bar fraction={row.lag / highest} label={count(row.lag)} />), isNumber: true, width: "170px" },
       ]}
     />
   );

@@ -34,7 +34,8 @@ export function LagTable({ partitions }: { partitions: GroupPartition[] }) {
               <a href={link("topics", p.topic)}>{p.topic}</a> {p.paused && <Badge tone="warn">paused</Badge>}
             </>
           ),
-          width: "18%",
+          width: "22%",
+          wraps: true,
         },
         { title: "Partition", sort: (p) => p.partition, cell: (p) => p.partition, isNumber: true },
         ...COUNTS.filter(([, field]) => partitions.some((p) => p[field] !== undefined)).map(([title, field]) => ({

@@ -19,7 +19,7 @@ export function LeaseTable({ group, onExplain }: { group: Group; onExplain: (lea
       rowKey={(lease) => `${lease.topic}/${lease.partition}/${lease.first_offset}`}
       empty={<Empty icon="clock" title="No member holds a message" />}
       columns={[
-        { title: "Topic", cell: (lease) => lease.topic },
+        { title: "Topic", cell: (lease) => lease.topic, wraps: true },
         { title: "Partition", cell: (lease) => lease.partition, isNumber: true, width: "90px" },
         {
           title: "Offsets",
@@ -33,7 +33,7 @@ export function LeaseTable({ group, onExplain }: { group: Group; onExplain: (lea
           width: "18%",
         },
         { title: "Messages", cell: (lease) => count(lease.messages), isNumber: true, width: "100px" },
-        { title: "Member", sort: (lease) => lease.member_name, cell: (lease) => <span title={lease.member_name}>{lease.member_name}</span> },
+        { title: "Member", sort: (lease) => lease.member_name, cell: (lease) => <span title={lease.member_name}>{lease.member_name}</span>, wraps: true, isWide: true },
         { title: "Delivery", sort: (lease) => lease.delivery, cell: (lease) => count(lease.delivery), isNumber: true, width: "90px" },
         { title: "Time left", sort: (lease) => lease.left_ms ?? Infinity, cell: timeLeft, isNumber: true, width: "22%" },
       ]}

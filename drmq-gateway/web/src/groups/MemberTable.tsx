@@ -23,7 +23,7 @@ export function MemberTable({ members, command }: { members: Member[]; command?:
       rowKey={(member) => `${member.kind}/${member.id}`}
       empty={<Empty icon="groups" title="No members" command={command} />}
       columns={[
-        { title: "Member", sort: (member) => member.name, cell: (member) => <span title={`${member.name} (${member.id})`}>{member.name}</span> },
+        { title: "Member", sort: (member) => member.name, cell: (member) => <span title={`${member.name} (${member.id})`}>{member.name}</span>, wraps: true },
         { title: "State", cell: state, width: "140px" },
         { title: "Holds", cell: (member) => <span title={holdings(member)}>{holdings(member)}</span> },
       ]}

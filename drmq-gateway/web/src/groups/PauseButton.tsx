@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import { useState } from "react";
 import { setPaused } from "../api";
 import { ActionButton } from "../components/ActionButton";
+import { openDialog } from "../components/DialogHost";
 import { Field } from "../components/Field";
 import { FormDialog } from "../components/FormDialog";
 import { Icon } from "../components/Icon";
@@ -15,36 +15,33 @@ interface Props {
 }
 
 export function PauseButton({ group, topics, action, onDone }: Props) {
-  const [isOpen, setOpen] = useState(false);
-
   async function submit(field: (name: string) => string) {
     for (const topic of field("topic") ? [field("topic")] : topics) await setPaused(group, topic, action === "Pause");
     onDone();
   }
 
+  const dialog = (onClose: () => void) => (
+    <FormDialog title={`${action} ${group}?`} action={action} onSubmit={submit} onClose={onClose}>
+      <p>{action === "Pause" ? "Members keep the messages that they hold, and get no more until the group is resumed." : "Members receive messages again."}</p>
+      {topics.length === 1 && <p>This applies to the topic {topics[0]}.</p>}
+      {topics.length > 1 && (
+        <Field label="Topic">
+          <select name="topic">
+            <option value="">All {topics.length} topics</option>
+            {topics.map((topic) => (
+              <option key={topic}>{topic}</option>
+            ))}
+          </select>
+        </Field>
+      )}
+    </FormDialog>
+  );
+
+  if (topics.length === 0) return null;
   return (
-    <>
-      {topics.length > 0 && (
-        <ActionButton needs={[["manage", "group", group]]} className={action === "Pause" ? "button" : "button primary"} onClick={() => setOpen(true)}>
-          <Icon name={action === "Pause" ? "pause" : "play"} />
-          {action}
-        </ActionButton>
-      )}
-      {isOpen && (
-        <FormDialog title={`${action} ${group}?`} action={action} onSubmit={submit} onClose={() => setOpen(false)}>
-          <p>{action === "Pause" ? "Members keep the messages that they hold, and get no more until the group is resumed." : "Members receive messages again."}</p>
-          {topics.length > 1 && (
-            <Field label="Topic">
-              <select name="topic">
-                <option value="">All topics</option>
-                {topics.map((topic) => (
-                  <option key={topic}>{topic}</option>
-                ))}
-              </select>
-            </Field>
-          )}
-        </FormDialog>
-      )}
-    </>
+    <ActionButton needs={[["manage", "group", group]]} className={action === "Pause" ? "button" : "button primary"} onClick={() => openDialog(dialog)}>
+      <Icon name={action === "Pause" ? "pause" : "play"} />
+      {action}
+    </ActionButton>
   );
 }

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 import { useState } from "react";
-import { resetGroup, type Reset, type ResetRow } from "../admin-api";
+import { resetGroup, type ResetRow } from "../admin-api";
 import { ActionButton } from "../components/ActionButton";
 import { Field } from "../components/Field";
 import { FormDialog } from "../components/FormDialog";
 import { Table, type Column } from "../components/Table";
-import { count, plural, sum } from "../format";
+import { count, dateTime, plural, sum, zoneOffset } from "../format";
 
 const change = (row: ResetRow) => row.new_offset - (row.old_offset ?? row.new_offset);
 const COLUMNS: Column<ResetRow>[] = [
@@ -15,20 +15,25 @@ const COLUMNS: Column<ResetRow>[] = [
   { title: "Lag after", cell: (row) => count(row.end_offset - row.new_offset), isNumber: true },
 ];
 
-/** A time without a zone means the user's own, and not the gateway's. */
-function withZone(to: string): string {
-  const time = /^\d{4}-\d\d-\d\d([ T]\d\d:\d\d(:\d\d)?)?$/.test(to) ? new Date(to.length === 10 ? `${to}T00:00` : to.replace(" ", "T")) : undefined;
-  return time && !isNaN(time.getTime()) ? time.toISOString() : to;
+/** Whether the text is a date or a time of day, as drmqctl reads them, without a zone. */
+const lacksZone = (to: string) => /^(\d{4}-|\d\d?(:|\s?[ap]m)|yesterday|today|tomorrow|mon|tue|wed|thu|fri|sat|sun)/i.test(to) && !/(z|utc|gmt|[+-]\d\d:?\d\d)$/i.test(to);
+
+/** A time without a zone means the browser's. Its offset from UTC may have been another one at that time than now. */
+async function previewReset(group: string, topic: string, partition: number | undefined, to: string) {
+  const at = (zone: string) => resetGroup(group, topic, { to: lacksZone(to) ? `${to} ${zone}` : to, partition, dry_run: true });
+  const zoneNow = zoneOffset(Date.now());
+  const first = await at(zoneNow);
+  const { time, partitions } = first.time !== undefined && lacksZone(to) && zoneOffset(first.time) !== zoneNow ? await at(zoneOffset(first.time)) : first;
+  return { topic, partition, time, rows: partitions };
 }
 
-/** Asks where the group should continue, shows what that would do, and then does it. */
+/** Asks where the group should continue, shows what that would do, and then applies the offsets that it has shown. */
 export function ResetButton({ group, topics, onDone }: { group: string; topics: string[]; onDone: () => void }) {
   const [isAsking, setAsking] = useState(false);
-  const [plan, setPlan] = useState<{ topic: string; reset: Reset; rows: ResetRow[] }>();
+  const [plan, setPlan] = useState<Awaited<ReturnType<typeof previewReset>>>();
 
   async function preview(field: (name: string) => string) {
-    const reset = { to: withZone(field("to").trim()), partition: field("partition") === "" ? undefined : Number(field("partition")) };
-    setPlan({ topic: field("topic"), reset, rows: await resetGroup(group, field("topic"), reset, true) });
+    setPlan(await previewReset(group, field("topic"), field("partition") === "" ? undefined : Number(field("partition")), field("to").trim()));
   }
 
   return (
@@ -50,13 +55,18 @@ export function ResetButton({ group, topics, onDone }: { group: string; topics: 
               <input name="partition" type="number" min={0} placeholder="All" />
             </Field>
           </div>
-          <Field label="Continue from" hint="beginning, end, an offset, 1 hour ago, or 2026-11-20 10:00">
+          <Field label="Continue from" hint="beginning, end, an offset, 1 hour ago, 14:55, or 2026-11-20 10:00. Times are in your time zone.">
             <input name="to" required autoComplete="off" />
           </Field>
         </FormDialog>
       )}
       {plan && !isAsking && (
-        <FormDialog title={`Reset ${group} in ${plan.topic}?`} action="Reset" confirmName={group} onSubmit={() => resetGroup(group, plan.topic, plan.reset, false).then(onDone)} onClose={() => setPlan(undefined)}>
+        <FormDialog title={`Reset ${group} in ${plan.topic}?`} action="Reset" confirmName={group} onSubmit={() => resetGroup(group, plan.topic, { partition: plan.partition, offsets: plan.rows.map((row) => row.new_offset) }).then(onDone)} onClose={() => setPlan(undefined)}>
+          {plan.time !== undefined && (
+            <p>
+              It continues from <strong>{dateTime(plan.time)}</strong> (UTC{zoneOffset(plan.time)}).
+            </p>
+          )}
           <p>
             The group goes back by {plural(sum(plan.rows, (row) => Math.max(-change(row), 0)), "offset")}, and skips {count(sum(plan.rows, (row) => Math.max(change(row), 0)))}. Nothing has changed yet.
           </p>

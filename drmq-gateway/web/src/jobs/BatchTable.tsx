@@ -7,8 +7,9 @@ import { Table } from "../components/Table";
 import { count, dateTime } from "../format";
 import { useQuery } from "../hooks";
 import { listBatches, type BatchRow, type Queue } from "./api";
+import { BatchTask } from "./BatchTask";
 import { batchLink } from "./links";
-import { fromEach, listQueueTopics } from "./queues";
+import { fromEach, isReadable, listQueueTopics } from "./queues";
 import { QueueSelect } from "./QueueSelect";
 import { StateBadge } from "./StateBadge";
 import { useFilter } from "./useFilter";
@@ -21,7 +22,7 @@ const hasEnded = (row: Row) => row.state === "succeeded" || row.state === "faile
 async function loadBatches({ chosen, joined }: { chosen: string; joined: string[] }, signal: AbortSignal) {
   const topics = new Set(chosen ? [chosen] : [...joined, ...(await listQueueTopics(signal)).map(({ name }) => name)]);
   let isComplete = true;
-  const { rows, problem } = await fromEach([...topics].map((topic) => ({ topic })), async ({ topic }): Promise<Row[]> => {
+  const { rows, problem } = await fromEach([...topics].map((topic) => ({ topic })).filter(isReadable), async ({ topic }): Promise<Row[]> => {
     // In this order, a batch that ends meanwhile is in both lists instead of neither.
     const running = await listBatches(topic, signal);
     const { batches: ended } = await listBatches(topic, signal, "ended");
@@ -50,20 +51,22 @@ export function BatchTable({ queues }: { queues: Queue[] }) {
         rows={data?.rows ?? []}
         rowKey={(row) => `${row.queue}/${row.step}/${row.batch}`}
         isTall
+        minWidth={1000}
         empty={!error && !data?.problem && <Empty icon="clock" title={data ? "No batches" : "Loading"} />}
         columns={[
-          { title: "Batch", cell: (row) => (row.batch ? <a href={batchLink(row.queue, row.batch)}>{row.batch}</a> : "Chained jobs") },
-          { title: "Queue", sort: (row) => row.queue, cell: (row) => <>{row.queue} <small>{row.group}</small></>, width: "18%", isWide: true },
-          { title: "State", sort: (row) => row.state, cell: (row) => <StateBadge state={row.state} /> },
+          { title: "Batch", cell: (row) => (row.batch ? <a href={batchLink(row.queue, row.batch)}>{row.batch}</a> : "Chained jobs"), width: "120px" },
+          { title: "Task", cell: (row) => row.batch && row.state !== "sending" && <BatchTask topic={row.queue} batch={row.batch} group={row.group} />, isWide: true },
+          { title: "Queue", sort: (row) => row.queue, cell: (row) => <>{row.queue} <small>{row.group}</small></>, width: "15%", isWide: true, wraps: true },
+          { title: "State", sort: (row) => row.state, cell: (row) => <StateBadge state={row.state} />, width: "112px" },
           {
             title: "Progress",
             sort: (row) => finished(row) / (row.total || 1),
             cell: (row) => row.batch && <Bar fraction={finished(row) / (row.total || 1)} tone={row.failed ? "warn" : hasEnded(row) ? "good" : "info"} label={`${count(finished(row))} of ${count(row.total)}`} />,
             isNumber: true,
-            width: "25%",
+            width: "17%",
           },
-          { title: "Succeeded", sort: (row) => row.succeeded, cell: (row) => row.batch && count(row.succeeded), isNumber: true },
-          { title: "Failed", sort: (row) => row.failed, cell: (row) => row.batch && count(row.failed), isNumber: true },
+          { title: "Succeeded", sort: (row) => row.succeeded, cell: (row) => row.batch && count(row.succeeded), isNumber: true, width: "100px" },
+          { title: "Failed", sort: (row) => row.failed, cell: (row) => row.batch && (row.failed ? <a className="failed" href={batchLink(row.queue, row.batch, "failed")}>{count(row.failed)}</a> : "0"), isNumber: true, width: "76px" },
           { title: "Since", sort: (row) => row.since, cell: (row) => dateTime(row.since), width: "190px" },
         ]}
       />

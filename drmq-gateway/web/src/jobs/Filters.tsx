@@ -33,14 +33,18 @@ export function Filters({ queues, hasAll, filter, rows = [], onChange, children 
   const period = !until && PERIODS.some(([id]) => id === since) ? since : CUSTOM;
   const choosePeriod = (id: string) => onChange({ since: id === CUSTOM ? String((Math.floor(Date.now() / HOUR_MS) - 1) * HOUR_MS) : id, until: "" });
 
+  // Back can bring other times, which the fields must then show.
+  const visit = String(history.state?.visit);
   const timeField = (name: "since" | "until", label: string) => (
-    <label>
+    <label key={`${name} ${visit}`}>
       <small>{label}</small>{" "}
       <input
         type="datetime-local"
+        aria-label={label}
         defaultValue={Number(filter[name]) ? dateTime(Number(filter[name])).slice(0, -3).replace(" ", "T") : ""}
         onChange={({ target }) => onChange({ [name]: target.value ? String(Math.max(Date.parse(target.value) || 0, 1)) : name === "since" ? "1" : "" })}
       />
+      <small>Not a valid time, so it is not applied</small>
     </label>
   );
 

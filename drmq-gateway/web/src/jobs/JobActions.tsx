@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import type { ReactNode } from "react";
 import { DialogButton } from "../components/DialogButton";
 import { count } from "../format";
 import { deadLetterTopic, type Need } from "../permissions";
@@ -12,6 +13,8 @@ interface Props {
   /** Such as "Job invoice-7" or "300 jobs". */
   name: string;
   onChange: (change: Change) => void;
+  /** More about the jobs, for the dialogs. */
+  children?: ReactNode;
 }
 
 const ACTIONS: Partial<Record<FoundJob["state"], JobAction[]>> = {
@@ -27,7 +30,7 @@ export const letterNeeds = ({ group, topic }: Queue, deletes: boolean): Need[] =
   deletes ? [["manage", "topic", deadLetterTopic(group, topic)]] : [["read", "topic", deadLetterTopic(group, topic)], ["write", "topic", topic]];
 
 /** The buttons for one job, or for several in the same state. Without a group, a job can only be cancelled. */
-export function JobActions({ queue, state, jobs, name, onChange }: Props) {
+export function JobActions({ queue, state, jobs, name, onChange, children }: Props) {
   const { group, topic } = queue;
   const all = jobs.length > 1 ? ` all ${count(jobs.length)}` : "";
   const actions: Record<JobAction, { action: string; effect: string; needs: Need[] }> = {
@@ -55,6 +58,7 @@ export function JobActions({ queue, state, jobs, name, onChange }: Props) {
           <p>
             <bdi>{name}</bdi> will {effect}
           </p>
+          {children}
         </DialogButton>
       );
     });

@@ -31,6 +31,7 @@ export function JobEntry({ queue, job, onChange }: { queue: Queue; job: Job; onC
         !!key && `key ${key}`,
         job.attempts > 0 && plural(job.attempts, "attempt"),
         !!job.snoozes && plural(job.snoozes, "snooze"),
+        !!job.delivered_at && `running since ${dateTime(job.delivered_at)}`,
         job.member && `held by ${job.member}`,
         !!job.sent_at && `sent ${dateTime(job.sent_at)}`,
         job.due_at !== null && `${job.state === "running" ? "lease ends" : "due"} ${dateTime(job.due_at)}`,

@@ -8,10 +8,11 @@ import { SearchField } from "../components/SearchField";
 import { Table, type Column } from "../components/Table";
 import { compact, count, rate, roughly, sum, UNKNOWN } from "../format";
 import { link, useParameter, usePoll, useQuery } from "../hooks";
+import { useSeesAll } from "../permissions";
 import { listTasks, type JobState } from "./api";
 import { viewLink } from "./links";
 import { QueueLimits } from "./QueueLimits";
-import { listQueueTopics, queueKey, STATES, type QueueRow } from "./queues";
+import { isReadable, listQueueTopics, queueKey, STATES, type QueueRow } from "./queues";
 import { TaskCharts } from "./TaskCharts";
 
 const RATE_MS = 300_000;
@@ -28,11 +29,11 @@ async function loadRates(signal: AbortSignal) {
   return enabled ? rates : undefined;
 }
 
-function nameCell({ topic, group, paused, counts }: QueueRow) {
+function nameCell({ topic, group, paused, counts }: QueueRow, seesGroups: boolean) {
   const state = STATES.find(([id]) => counts[id])?.[0];
   return (
     <span title={`Topic ${topic}${group && `, group ${group}`}`}>
-      <a href={group ? viewLink("list", { topic, group, state }) : link("topics", topic)}>{topic}</a> {paused && <Badge tone="warn">paused</Badge>} <small>{group || "no worker yet"}</small>
+      <a href={group && isReadable({ topic }) ? viewLink("list", { topic, group, state }) : link("topics", topic)}>{topic}</a> {paused && <Badge tone="warn">paused</Badge>} <small>{group || (seesGroups ? "no worker yet" : "no group that you may see")}</small>
     </span>
   );
 }
@@ -40,6 +41,7 @@ function nameCell({ topic, group, paused, counts }: QueueRow) {
 function stateColumn([state, title]: [JobState, string]): Column<QueueRow> {
   function cell({ topic, group, counts: { [state]: n } }: QueueRow) {
     const text = n && n >= 1e6 ? compact(n) : count(n);
+    if (n && !isReadable({ topic })) return text;
     if (!n || !group) return <span className="muted">{text}</span>;
     return <a className={state === "dead" ? "failed" : undefined} href={viewLink(state === "dead" ? "failures" : "list", { topic, group, state })}>{text}</a>;
   }
@@ -48,6 +50,7 @@ function stateColumn([state, title]: [JobState, string]): Column<QueueRow> {
 
 export function QueueList({ queues, onChange }: { queues: QueueRow[]; onChange: () => void }) {
   const [search, setSearch] = useParameter("filter");
+  const seesGroups = useSeesAll("group");
   const rates = usePoll(loadRates, 5000).data;
   const topics = usePoll(listQueueTopics, 10_000).data ?? [];
   const statistics = useQuery(listTasks, LAST_HOUR, 5000).data;
@@ -60,7 +63,7 @@ export function QueueList({ queues, onChange }: { queues: QueueRow[]; onChange: 
   function pauseButton({ topic, group, paused }: QueueRow) {
     const action = paused ? "Resume" : "Pause";
     return (
-      <DialogButton key={action} action={action} title={`${action} ${topic}?`} className="text-button" needs={[["manage", "group", group]]} onSubmit={() => setPaused(group, topic, !paused)} onDone={onChange}>
+      <DialogButton action={action} title={`${action} ${topic}?`} className="text-button" needs={[["manage", "group", group]]} onSubmit={() => setPaused(group, topic, !paused)} onDone={onChange}>
         <p>{paused ? `The group ${group} receives its jobs again.` : `Running jobs continue. The group ${group} gets no more from this queue until it is resumed.`}</p>
       </DialogButton>
     );
@@ -74,9 +77,9 @@ export function QueueList({ queues, onChange }: { queues: QueueRow[]; onChange: 
           rows={rows}
           minWidth={1000}
           rowKey={queueKey}
-          empty={search ? <Empty icon="search" title="No queue matches" /> : <Empty icon="jobs" title="No queues yet" command="drmq-send mail hello; drmq-recv mail -g workers --exec cat" />}
+          empty={search ? <Empty icon="search" title="No queue matches" /> : <Empty icon="jobs" title={seesGroups ? "No queues yet" : "No queue that you may see"} command="drmq-send mail hello; drmq-recv mail -g workers --exec cat" />}
           columns={[
-            { title: "Queue", sort: queueKey, cell: nameCell },
+            { title: "Queue", sort: queueKey, cell: (row) => nameCell(row, seesGroups), wraps: true },
             ...STATES.map(stateColumn),
             { title: "Oldest", sort: (row) => row.oldest_due_ms ?? -1, cell: (row) => roughly(row.counts.ready ? row.oldest_due_ms : null), isNumber: true, width: "72px" },
             { title: "Rate", sort: (row) => rateOf(row) ?? -1, cell: (row) => rateText(rateOf(row)), isNumber: true, width: "84px" },

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { useState } from "react";
 import { Card } from "../components/Card";
 import { Empty } from "../components/Empty";
 import { Notice } from "../components/Notice";
@@ -23,10 +24,16 @@ export function RunList({ queues }: { queues: Queue[] }) {
   const query = { ...filter, min_duration_ms: Number(minMs), ...(outcome === "failed" ? { failed: true as const } : { outcome }) };
   const pages = usePages<RunStart[]>(query);
   const topics = filter.topic ? [filter.topic] : [...new Set(queues.map((queue) => queue.topic))];
-  const { data, error } = useQuery(mergeRuns, { ...query, starts: pages.start ?? topics.map((topic) => ({ topic, skip: 0 })) }, pages.start ? Infinity : 5000);
+  const { data: newest, error } = useQuery(mergeRuns, { ...query, starts: pages.start ?? topics.map((topic) => ({ topic, skip: 0 })) }, pages.start ? Infinity : 5000);
+  // New runs would push the row that has the keyboard's focus off the page.
+  const [holding, setHolding] = useState<{ key: string; page: typeof newest }>();
+  const key = JSON.stringify([query, pages.start]);
+  const held = holding?.key === key ? holding.page : undefined;
+  const setHeld = (page: typeof newest) => setHolding({ key, page });
+  const data = newest && (held ?? newest);
 
   return (
-    <Card title="History" hint="Each attempt, newest first" actions={<Segments<string> label="Outcome" options={OUTCOMES} value={outcome} onChange={setOutcome} />}>
+    <Card title="History" hint={held && !pages.start ? "Not refreshed while a row has the focus" : "Each attempt, newest first"} actions={<Segments<string> label="Outcome" options={OUTCOMES} value={outcome} onChange={setOutcome} />}>
       <Filters queues={queues} hasAll filter={filter} rows={data?.runs} onChange={setFilter}>
         <select aria-label="Duration" value={minMs} onChange={(event) => setMinMs(event.target.value)}>
           {durations.map((ms) => (
@@ -39,7 +46,9 @@ export function RunList({ queues }: { queues: Queue[] }) {
       </Filters>
       <Notice>{error ?? data?.problem}</Notice>
       <HistoryNotice of={data} />
-      <RunTable runs={data?.runs ?? []} empty={!data?.problem && <Empty icon="clock" title={!data ? "Loading" : data.next || pages.start ? "No runs on this page" : "No runs match"} />} />
+      <div onFocus={({ target }) => setHeld(target.matches("a:focus-visible") ? data : undefined)} onBlur={() => setHeld(undefined)}>
+        <RunTable runs={data?.runs ?? []} empty={!data?.problem && <Empty icon="clock" title={!data ? "Loading" : data.next || pages.start ? "No runs on this page" : "No runs match"} />} />
+      </div>
     </Card>
   );
 }

@@ -14,18 +14,19 @@ export function RunTable({ runs, empty }: { runs: Run[]; empty: ReactNode }) {
     <Table
       label="Runs"
       rows={runs}
-      rowKey={(run) => runs.indexOf(run)}
+      rowKey={(run) => [run.topic, run.group, run.job, run.attempt, run.ended_at, run.outcome].join("/")}
+      detail={(run) => errorLine(run.error ?? "", run.exit_status !== null)}
       empty={empty}
       isTall
       minWidth={860}
       columns={[
-        { title: "Job", cell: (run) => <a href={jobLink(run.topic, run.job, run.group)}><TaskName name={run.id ?? run.job} /></a>, width: "13%" },
-        { title: "Task", cell: (run) => <span className="task-and-queue"><TaskCell name={run.task ?? UNKNOWN} /> <small>{run.topic}</small></span>, width: "25%", isWide: true },
+        { title: "Job", cell: (run) => <a href={jobLink(run.topic, run.job, run.group)}><TaskName name={run.id ?? run.job} /></a>, width: "20%" },
+        { title: "Task", cell: (run) => <span className="task-and-queue"><TaskCell name={run.task ?? UNKNOWN} /> <small>{run.topic}</small></span>, isWide: true },
         { title: "Ended", cell: (run) => dateTime(run.ended_at), width: "165px", isWide: true },
         { title: "Attempt", cell: (run) => run.attempt, isNumber: true, width: "84px" },
         { title: "Waited", cell: (run) => elapsed(run.wait_ms), isNumber: true, width: "100px" },
         { title: "Duration", cell: (run) => elapsed(run.duration_ms), isNumber: true, width: "100px" },
-        { title: "Outcome", cell: (run) => <span title={run.error ?? undefined}><StateBadge state={run.outcome} /> {errorLine(run.error ?? "", run.exit_status !== null)}</span>, isWide: true },
+        { title: "Outcome", cell: (run) => <StateBadge state={run.outcome} />, width: "130px" },
       ]}
     />
   );

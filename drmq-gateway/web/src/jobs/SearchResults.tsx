@@ -8,12 +8,12 @@ import { Redirect } from "../components/Redirect";
 import { useQuery } from "../hooks";
 import { findJob, searchId } from "./api";
 import { jobLink } from "./links";
-import { fromEach, listQueues } from "./queues";
+import { fromEach, isReadable, listQueues } from "./queues";
 
 /** A text that looks like a position is also looked up as one, in each queue. */
 async function search(text: string, signal: AbortSignal) {
   const { jobs } = await searchId(text, signal);
-  const queues = /^\d+:\d+$/.test(text) ? (await listQueues(signal)).queues : [];
+  const queues = /^\d+:\d+$/.test(text) ? (await listQueues(signal)).queues.filter(isReadable) : [];
   const { rows, problem } = await fromEach(queues, ({ topic, group }) =>
     findJob({ topic, group, job: text }, signal).then(
       (job) => [{ ...job, topic }],

@@ -45,7 +45,7 @@ export function TaskList({ queues }: { queues: Queue[] }) {
           empty={!error && <Empty icon="clock" title={data ? `No ${text ? "such " : ""}task has run in this period` : "Loading"} />}
           columns={[
             { title: "Task", sort: (row) => row.task ?? "", cell: (row) => <a href={viewLink(row.task ? "task" : "history", scope(row))}>{row.task ? <TaskCell name={row.task} /> : <i>No task name</i>}</a>, width: "22%" },
-            { title: "Queue", sort: queueKey, cell: (row) => <>{row.topic} <small>{row.group}</small></>, width: "12%", isWide: true },
+            { title: "Queue", sort: queueKey, cell: (row) => <>{row.topic} <small>{row.group}</small></>, width: "12%", isWide: true, wraps: true },
             { title: "Runs", sort: (row) => row.runs, cell: (row) => count(row.runs), isNumber: true },
             { title: "Failures", sort: (row) => row.failures, cell: (row) => (row.failures ? <a className="failed" href={viewLink("history", { ...scope(row), outcome: "failed" })}>{count(row.failures)}</a> : "0"), isNumber: true },
             time("Wait", "mean_wait_ms"),

@@ -55,8 +55,8 @@ export const listBatches = (topic: string, signal: AbortSignal, state?: "ended")
 
 const batchPath = (topic: string, batch: string) => `${topicPath(topic)}/batches/${encodeURIComponent(batch)}`;
 export const getBatch = ({ topic, batch }: { topic: string; batch: string }, signal: AbortSignal) => get<Responses["getBatch"]>(batchPath(topic, batch), {}, signal);
-export const listBatchResults = ({ topic, batch, from }: { topic: string; batch: string; from: number }, signal: AbortSignal) =>
-  get<Responses["listBatchResults"]>(`${batchPath(topic, batch)}/results`, { from, limit: 100 }, signal);
+export const listBatchResults = ({ topic, batch, ...query }: { topic: string; batch: string; from: number; limit: number }, signal: AbortSignal) =>
+  get<Responses["listBatchResults"]>(`${batchPath(topic, batch)}/results`, query, signal);
 
 const DONE = { "jobs/run": "made due", "jobs/cancel": "cancelled", "dead-letters/retry": "queued again", "dead-letters/delete": "deleted" };
 const JOBS_PER_REQUEST = 1000;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { listFailures, type FailureGroup, type JobQuery, type Queue } from "./api";
-import { fromEach, isChosen, listQueues } from "./queues";
+import { fromEach, isChosen, isReadable, listQueues } from "./queues";
 
 /** Each request groups 10,000 jobs. */
 const REQUESTS_MAX = 20;
@@ -10,11 +10,30 @@ export type Start = Queue & { cursor?: string };
 /** The jobs of a queue that have one kind of error, and how many of them each task has. */
 export type Failure = Queue & Omit<FailureGroup, "task"> & { tasks: Map<string, number> };
 
+export type ErrorMessage = FailureGroup["messages"][number];
+
+/**
+ * Adds up the messages of one kind from several tasks and requests, the most frequent first. If one of those has put a
+ * pattern or the whole kind into one row, that row takes the others' too, so that its count is what its id selects.
+ */
+function addUp(kind: string, messages: ErrorMessage[]): ErrorMessage[] {
+  const ids = new Set(messages.map((message) => message.kind));
+  const rows = new Map<string, ErrorMessage>();
+
+  for (const message of messages) {
+    const id = [kind, message.pattern].find((wider) => ids.has(wider)) ?? message.kind;
+    const row = rows.get(id) ?? { ...message, kind: id, count: 0 };
+    rows.set(id, { ...row, count: row.count + message.count, varies: row.varies || id !== message.kind });
+  }
+  return [...rows.values()].sort((a, b) => b.count - a.count);
+}
+
 function merge(kinds: Map<string, Failure>, queue: Queue, { task, ...part }: FailureGroup) {
-  const all = kinds.get(part.kind) ?? { ...queue, ...part, count: 0, jobs: [] as string[], tasks: new Map<string, number>() };
+  const all = kinds.get(part.kind) ?? { ...queue, ...part, count: 0, jobs: [] as string[], messages: [] as ErrorMessage[], tasks: new Map<string, number>() };
 
   all.count += part.count;
   all.jobs.push(...part.jobs);
+  all.messages.push(...part.messages);
   all.tasks.set(task ?? "", (all.tasks.get(task ?? "") ?? 0) + part.count);
   if (part.first_at) all.first_at = Math.min(all.first_at ?? Infinity, part.first_at);
   if (part.last_at) all.last_at = Math.max(all.last_at ?? 0, part.last_at);
@@ -22,7 +41,7 @@ function merge(kinds: Map<string, Failure>, queue: Queue, { task, ...part }: Fai
 }
 
 export async function loadFailures({ starts, ...query }: JobQuery & { starts: Start[] | undefined }, signal: AbortSignal) {
-  const queues: Start[] = starts ?? (await listQueues(signal)).queues.filter((queue) => isChosen(queue, query) && queue.counts[query.state] !== 0);
+  const queues: Start[] = starts ?? (await listQueues(signal)).queues.filter((queue) => isChosen(queue, query) && isReadable(queue) && queue.counts[query.state] !== 0);
   const next: Start[] = [];
   const { rows, problem } = await fromEach(queues, async ({ topic, group, cursor }) => {
     const kinds = new Map<string, Failure>();
@@ -32,7 +51,7 @@ export async function loadFailures({ starts, ...query }: JobQuery & { starts: St
       cursor = page.next_cursor ?? undefined;
     }
     if (cursor) next.push({ topic, group, cursor });
-    return [...kinds.values()];
+    return [...kinds.values()].map((failure) => ({ ...failure, messages: addUp(failure.kind, failure.messages) }));
   });
   return { rows: rows.sort((a, b) => b.count - a.count), problem, next };
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { listGroups, listTopics, summarizeDeadLetters, type GroupRow } from "../api";
 import { errorText } from "../hooks";
-import { splitDeadLetters } from "../permissions";
+import { may, splitDeadLetters } from "../permissions";
 import type { JobState, Queue } from "./api";
 
 export const STATES: [JobState, string][] = [["ready", "Waiting"], ["running", "Running"], ["delayed", "Delayed"], ["retrying", "Retrying"], ["dead", "Dead"]];
@@ -12,6 +12,8 @@ export interface QueueRow extends Queue, Pick<GroupRow, "members" | "paused" | "
 }
 
 export const queueKey = ({ topic, group }: Queue) => `${topic}/${group}`;
+/** Without this right, a user sees the counts of a queue, but not its jobs. */
+export const isReadable = ({ topic }: { topic: string }) => may(["read", "topic", topic]);
 export const isChosen = (queue: Queue, { topic, group }: Queue) => (!topic || queue.topic === topic) && (!group || queue.group === group);
 
 export async function listQueues(signal: AbortSignal) {

@@ -14,7 +14,7 @@ const fold = (text: string) =>
     .toUpperCase()
     .normalize("NFKC");
 
-export const isFiltered = ({ text, kind, task, since, until }: Search) => !!(text || kind || task || since || until);
+export const isFiltered = ({ text, error, kind, task, since, until }: Search) => !!(text || error || kind || task || since || until);
 
 /** Reads until it has a page of jobs whose position is the text or whose listed fields contain it, for a bounded number of requests. */
 export async function searchJobs(search: Search, signal: AbortSignal) {

@@ -2,7 +2,7 @@
 import { getGroup } from "../api";
 import { count } from "../format";
 import { listJobs, type Job, type Queue } from "./api";
-import { fromEach, listQueues } from "./queues";
+import { fromEach, isReadable, listQueues } from "./queues";
 
 const JOBS_MAX = 1000;
 
@@ -32,7 +32,7 @@ export async function loadWorkers(signal: AbortSignal) {
   const groups = new Map(queues.filter((queue) => queue.members > 0).map((queue) => [queue.group, queue]));
   const [members, running] = await Promise.all([
     fromEach([...groups.values()], async ({ group }) => (await getGroup(group, signal)).members.map((member) => ({ ...member, group }))),
-    fromEach(queues.filter((queue) => queue.counts.running !== 0), async ({ topic, group }) => {
+    fromEach(queues.filter((queue) => queue.counts.running !== 0 && isReadable(queue)), async ({ topic, group }) => {
       const page = await listJobs({ topic, group, state: "running", task: "", since: "", until: "", limit: JOBS_MAX }, signal);
       if (page.next_cursor) notes.push(`Only the first ${count(JOBS_MAX)} running jobs of ${topic} were read.`);
       return page.jobs.map((job) => ({ ...job, topic, group }));

@@ -6,6 +6,7 @@ import { Card } from "../components/Card";
 import { Icon } from "../components/Icon";
 import { currentSample, useFeed } from "../feed";
 import { usePoll } from "../hooks";
+import { useSeesAll } from "../permissions";
 import { trafficIn } from "../topics/traffic";
 import { deadLetterFindings, diskFindings, groupFinding, mirrorFinding, problemFinding, scheduleFinding, transactionFinding, TREND_MS, type Reading } from "./findings";
 
@@ -45,6 +46,7 @@ export function Attention() {
   const transactions = useCheck(canAsk, listTransactions);
   const schedules = useCheck(canAsk, listSchedules);
   const checks = [groups, dead, mirrors, transactions, schedules];
+  const seesAll = useSeesAll("topic", "group");
   const [showsAll, setShowsAll] = useState(false);
 
   const traffic = trafficIn(currentSample(feed));
@@ -63,7 +65,8 @@ export function Attention() {
     const isPartial = checks.some((check) => check.error) || dead.data?.complete === false || groups.data?.unavailable_shards.length || feed.cluster?.health.state === "no-quorum";
     if (isPartial) return "Not everything can be checked at the moment.";
     if (!canAsk || checks.some((check) => check.isPending)) return "Checking";
-    return findings.length === 0 ? "No dead letters, and nothing is stuck or falling behind." : undefined;
+    if (findings.length > 0) return undefined;
+    return `${seesAll ? "No" : "Among the topics and groups that you may see, there are no"} dead letters, and nothing is stuck or falling behind.`;
   }
 
   return (

@@ -4,8 +4,10 @@ import { mirrorProblem, type Mirror, type Schedule, type Transaction } from "../
 import type { DeadLetterSummary, GroupRow } from "../api";
 import { ago, bytes, count, plural, roughly } from "../format";
 import { link } from "../hooks";
+import { withQuery } from "../jobs/api";
 import { viewLink } from "../jobs/links";
-import { deadLetterTopic } from "../permissions";
+import { hasFailed } from "../jobs/schedules";
+import { deadLetterTopic, may } from "../permissions";
 import type { Cluster, ClusterProblem } from "../telemetry";
 
 export interface Finding {
@@ -80,7 +82,7 @@ export function diskFindings(cluster: Cluster | null): Finding[] {
 }
 
 export function mirrorFinding(mirror: Mirror): Finding | undefined {
-  const about = { subject: mirror.topic, href: link("mirrors") };
+  const about = { subject: mirror.topic, href: withQuery(link("mirrors"), { filter: mirror.topic }) };
   const problem = mirrorProblem(mirror);
 
   if (problem) return { ...about, tone: "bad", text: `is not being mirrored: ${problem}` };
@@ -91,14 +93,20 @@ export function mirrorFinding(mirror: Mirror): Finding | undefined {
 const PAGES = new Map([["cold", "cold"], ["mirrors", "mirrors"], ["schedules", "schedules"], ["transaction", "transactions"]]);
 
 export function problemFinding({ code, severity, text, action }: ClusterProblem): Finding {
-  return { tone: severity === "notice" ? "warn" : "bad", subject: code, text: `${text}. ${action}`, href: link(PAGES.get(code.split("-")[0] ?? "") ?? "cluster") };
+  const page = PAGES.get(code.split("-")[0] ?? "") ?? "cluster";
+  return { tone: severity === "notice" ? "warn" : "bad", subject: code, text: `${text}. ${action}`, href: link(page === "cold" && !may("monitor") ? "cluster" : page) };
 }
 
 export function transactionFinding({ id, age_ms, num_partitions }: Transaction): Finding | undefined {
   if ((age_ms ?? 0) <= TRANSACTION_AGE_MS) return undefined;
-  return { tone: "warn", subject: id, text: `has had a transaction open for ${roughly(age_ms)}, which holds back the readers of ${plural(num_partitions, "partition")}`, href: link("transactions") };
+  return { tone: "warn", subject: id, text: `has had a transaction open for ${roughly(age_ms)}, which holds back the readers of ${plural(num_partitions, "partition")}`, href: withQuery(link("transactions"), { filter: id }) };
 }
 
-export function scheduleFinding({ name, state, problem }: Schedule): Finding | undefined {
-  return problem && state !== "paused" ? { tone: "bad", subject: name, text: `cannot fire: ${problem}`, href: link("schedules") } : undefined;
+export function scheduleFinding(schedule: Schedule): Finding | undefined {
+  const { name, state, problem, last_state } = schedule;
+  const about = { subject: name, href: withQuery(link("schedules"), { filter: name }) };
+
+  if (state === "paused") return undefined;
+  if (problem) return { ...about, tone: "bad", text: `cannot fire: ${problem}` };
+  return hasFailed(schedule) ? { ...about, tone: "bad", text: `is a schedule whose last job has failed (${last_state})` } : undefined;
 }

@@ -7,6 +7,7 @@ import { Users } from "../access/Users";
 import { PageHeader } from "../components/PageHeader";
 import { Tabs } from "../components/Tabs";
 import { link } from "../hooks";
+import { useDenial } from "../permissions";
 
 const TABS = [
   ["users", "Users"],
@@ -17,13 +18,15 @@ const TABS = [
 const VIEWS = { users: Users, rules: Rules, tokens: Tokens, connections: Connections };
 
 export function AccessPage({ tab }: { tab: string | undefined }) {
-  const current = TABS.find(([id]) => id === tab)?.[0] ?? "users";
+  const denial = useDenial()("monitor");
+  const tabs = TABS.filter(([id]) => id !== "connections" || !denial);
+  const current = tabs.find(([id]) => id === tab)?.[0] ?? "users";
   const View = VIEWS[current];
 
   return (
     <>
       <PageHeader title="Access" />
-      <Tabs base={link("access")} tabs={TABS} current={current} />
+      <Tabs base={link("access")} tabs={tabs} current={current} />
       <View />
       {current === "rules" && <Acls />}
     </>

@@ -1,39 +1,48 @@
 // SPDX-License-Identifier: Apache-2.0
 import { Card } from "../components/Card";
+import { Empty } from "../components/Empty";
 import { Notice } from "../components/Notice";
 import { PageHeader } from "../components/PageHeader";
 import { Pager, usePages } from "../components/Pager";
+import { Segments } from "../components/Segments";
 import { Stat } from "../components/Stat";
 import { Table } from "../components/Table";
 import { count } from "../format";
-import { useQuery } from "../hooks";
-import { getBatch, listBatchResults } from "../jobs/api";
+import { useParameter, useQuery } from "../hooks";
+import { getBatch } from "../jobs/api";
+import { loadBatchJobs } from "../jobs/batches";
+import { BatchTask } from "../jobs/BatchTask";
 import { jobLink, viewLink } from "../jobs/links";
 import { StateBadge } from "../jobs/StateBadge";
 import { bytesText } from "../topics/content";
 
 const PREVIEW_CHARACTERS = 300;
+const STATES = [["", "All"], ["failed", "Failed"]] as const;
 
 export function BatchPage({ topic, batch }: { topic: string; batch: string }) {
   const { data, error } = useQuery(getBatch, { topic, batch }, 2000);
-  const pages = usePages<number>(batch);
-  const results = useQuery(listBatchResults, data && data.state !== "sending" ? { topic, batch, from: pages.start ?? 0 } : undefined, 5000);
+  const [state, setState] = useParameter("state");
+  const onlyFailed = state === "failed";
+  const pages = usePages<number>([batch, state]);
+  const results = useQuery(loadBatchJobs, data && data.state !== "sending" ? { topic, batch, from: pages.start ?? 0, onlyFailed } : undefined, onlyFailed ? 15_000 : 5000);
 
   return (
     <>
       <PageHeader title={`Batch ${batch}`} parent={{ title: "Batches", href: viewLink("batches", { topic }) }} badge={data && <StateBadge state={data.state} />} />
       <Notice>{error ?? results.error}</Notice>
+      {data?.group && data.state !== "sending" && <p>Task of its first job: <BatchTask topic={topic} batch={batch} group={data.group} /></p>}
       <div className="stats">
         <Stat label="Jobs" value={count(data?.total)} detail={`in ${topic}`} />
         <Stat label="Pending" value={count(data?.pending)} />
         <Stat label="Succeeded" value={count(data?.succeeded)} />
         <Stat label="Failed" value={count(data?.failed)} />
       </div>
-      <Card title="Jobs" actions={<Pager pages={pages} next={results.data?.next} />}>
+      <Card title="Jobs" actions={<><Segments<string> label="State" options={STATES} value={state} onChange={setState} /><Pager pages={pages} next={results.data?.next} /></>}>
         <Table
           label="Jobs"
           rows={results.data?.results ?? []}
           rowKey={(row) => row.job}
+          empty={onlyFailed && results.data && <Empty icon="check" title={results.data.next || pages.start ? "No failed job on this page" : "No job of this batch is failed now"} />}
           columns={[
             { title: "Job", cell: (row) => <a href={jobLink(topic, row.job, data?.group)}>{row.job}</a>, width: "140px" },
             { title: "State", cell: (row) => <StateBadge state={row.status ?? row.state} />, width: "120px" },

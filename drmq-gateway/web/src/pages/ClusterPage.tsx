@@ -40,7 +40,7 @@ export function ClusterPage() {
               hint={
                 drawn.length < shards.length
                   ? `The first ${drawn.length} of ${shards.length} shards. Select a shard to see another.`
-                  : "A crown marks a shard's leader, and arrows show replication."
+                  : "A crown marks a shard's leader, which replicates it to the other nodes."
               }
             >
               <Topology cluster={cluster} shards={drawn} events={events} sample={currentSample(feed)} />

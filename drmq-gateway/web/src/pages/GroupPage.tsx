@@ -19,6 +19,7 @@ import { ResetButton } from "../groups/ResetButton";
 import { WhyCard } from "../groups/WhyCard";
 import { link, usePoll } from "../hooks";
 import { viewLink } from "../jobs/links";
+import { useDenial } from "../permissions";
 
 const topicsOf = (partitions: GroupPartition[]) => [...new Set(partitions.map((p) => p.topic))];
 
@@ -33,6 +34,7 @@ export function GroupPage({ name }: { name: string }) {
     [name],
   );
   const { data: group, error, reload } = usePoll(load, 1000);
+  const denial = useDenial();
   const [place, setPlace] = useState<Place>();
 
   const queues = group?.partitions.filter((p) => p.kind === "queue") ?? [];
@@ -43,7 +45,7 @@ export function GroupPage({ name }: { name: string }) {
   return (
     <>
       <PageHeader title={name} parent={{ title: "Groups", href: link("groups") }} badge={paused.length > 0 && <Badge tone="warn">paused</Badge>}>
-        {firstQueue && <a className="button" href={viewLink("list", { group: name })}>Browse jobs</a>}
+        {queues.some((p) => !denial(["read", "topic", p.topic])) && <a className="button" href={viewLink("list", { group: name })}>Browse jobs</a>}
         <PauseButton group={name} action="Resume" topics={topicsOf(paused)} onDone={reload} />
         <PauseButton group={name} action="Pause" topics={topicsOf(queues.filter((p) => !p.paused))} onDone={reload} />
         <ResetButton group={name} topics={topicsOf(group?.partitions ?? [])} onDone={reload} />

@@ -10,9 +10,11 @@ import { plural } from "../format";
 import { GroupTable } from "../groups/GroupTable";
 import { PartialNotice } from "../groups/PartialNotice";
 import { useParameter, usePoll } from "../hooks";
+import { useSeesAll } from "../permissions";
 
 export function GroupsPage() {
   const { data, error } = usePoll(listGroups, 2000);
+  const seesAll = useSeesAll("group", "topic");
   const [search, setSearch] = useParameter("filter");
   const rows = useMemo(() => (data?.groups ?? []).filter((row) => `${row.group} ${row.topic}`.toLowerCase().includes(search.toLowerCase())), [data, search]);
 
@@ -20,6 +22,7 @@ export function GroupsPage() {
     if (!data) return <Empty icon="clock" title={error ? "The groups are not available" : "Loading"} />;
     if (data.unavailable_shards.length > 0) return <Empty icon="clock" title="No group was found on the available shards" />;
     if (search) return <Empty icon="search" title="No group matches" />;
+    if (!seesAll) return <Empty icon="groups" title="There is no group that you may see" />;
     return (
       <Empty icon="groups" title="No consumer groups yet" command="drmq-recv jobs -g workers">
         A group appears when its first member joins or commits an offset.
@@ -34,7 +37,7 @@ export function GroupsPage() {
       </PageHeader>
       <Notice>{error}</Notice>
       <PartialNotice shards={data?.unavailable_shards} />
-      <Card title="Consumer groups" hint={data && plural(new Set(rows.map((row) => row.group)).size, "group")}>
+      <Card title="Consumer groups" hint={data && plural(new Set(rows.map((row) => row.group)).size, "group") + (seesAll ? "" : " that you may see")}>
         <GroupTable rows={rows} empty={empty()} isTall />
       </Card>
     </>

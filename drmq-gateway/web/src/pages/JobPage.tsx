@@ -8,6 +8,7 @@ import { PageHeader } from "../components/PageHeader";
 import { dateTime, elapsed } from "../format";
 import { link, useParameter, useQuery } from "../hooks";
 import { findJob, getResult, type Change, type Run } from "../jobs/api";
+import { GoneArguments } from "../jobs/GoneArguments";
 import { HistoryNotice } from "../jobs/HistoryNotice";
 import { JobActions } from "../jobs/JobActions";
 import { JobFacts } from "../jobs/JobFacts";
@@ -100,7 +101,7 @@ export function JobPage({ topic, name }: { topic: string; name: string }) {
             <Card title="Arguments">
               <Notice>{message.error}</Notice>
               {message.data && <MessageDetails key={`${message.data.topic} ${message.data.offset}`} preview={message.data} failure={undefined} isJob />}
-              {message.data === null && <p className="card-body muted">The job's message is no longer stored.</p>}
+              {message.data === null && <GoneArguments topic={topic} state={state} />}
             </Card>
             <Card title="Attempts" hint={history.data?.next_cursor ? `The newest ${runs.length}` : runs.length > 1 ? "Newest first" : undefined}>
               <Notice>{history.error}</Notice>

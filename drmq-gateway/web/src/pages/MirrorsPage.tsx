@@ -9,6 +9,7 @@ import { EntryCard } from "../components/EntryCard";
 import { Field } from "../components/Field";
 import { Notice } from "../components/Notice";
 import { PageHeader } from "../components/PageHeader";
+import { ScopeNote } from "../components/ScopeNote";
 import { count, duration } from "../format";
 import { link, usePoll } from "../hooks";
 
@@ -48,6 +49,7 @@ export function MirrorsPage() {
   return (
     <>
       <PageHeader title="Mirrors" />
+      <ScopeNote of={["topic"]}>Only the topics that you may see are listed.</ScopeNote>
       <Notice tone="warn">{warning}</Notice>
       <EntryCard
         title="Mirrored topics"

@@ -40,7 +40,7 @@ export function TaskPage() {
 
   return (
     <>
-      <PageHeader title={filter.task} parent={{ title: "Tasks", href: viewLink("tasks", { since: filter.since }) }}>
+      <PageHeader title={filter.task} parent={{ title: "Tasks", href: viewLink("tasks", { topic: filter.topic, group: filter.group, since: filter.since }) }}>
         <Segments<string> label="Period" options={PERIODS} value={filter.since} onChange={(since) => setFilter({ since })} />
       </PageHeader>
       <Notice>{error}</Notice>

@@ -10,6 +10,7 @@ import { PageHeader } from "../components/PageHeader";
 import { Tabs } from "../components/Tabs";
 import { link, usePoll } from "../hooks";
 import { viewLink } from "../jobs/links";
+import { splitDeadLetters, useDenial } from "../permissions";
 import { MessageBrowser } from "../topics/MessageBrowser";
 import { PartitionTable } from "../topics/PartitionTable";
 import { SendDialog } from "../topics/SendDialog";
@@ -35,7 +36,10 @@ export function TopicPage({ name, tab: wanted }: { name: string; tab: string | u
   const { data, error, reload } = usePoll(load, 2000);
   const [isSending, setSending] = useState(false);
   const [change, setChange] = useState({ version: 0, tab: "", result: "" });
-  const [tab] = TABS.find(([id]) => id === wanted) ?? TABS[0];
+  const mayRead = !useDenial()(["read", "topic", name]);
+  const dead = splitDeadLetters(name);
+  const tabs = TABS.filter(([id]) => mayRead || id !== "messages");
+  const [tab] = tabs.find(([id]) => id === wanted) ?? tabs[0] ?? TABS[0];
 
   function onChange(result: string) {
     setChange({ version: change.version + 1, tab, result });
@@ -45,8 +49,8 @@ export function TopicPage({ name, tab: wanted }: { name: string; tab: string | u
   return (
     <>
       <PageHeader title={name} parent={{ title: "Topics", href: link("topics") }}>
-        <a className="button" href={viewLink("list", { topic: name })}>Browse jobs</a>
-        <ActionButton needs={[["write", "topic", name]]} className="button primary" disabled={!data} onClick={() => setSending(true)}>
+        {mayRead && <a className="button" href={viewLink("list", dead ? { ...dead, state: "dead" } : { topic: name })}>Browse jobs</a>}
+        <ActionButton needs={[["write", "topic", name]]} className="button primary" disabled={!data || !!error} onClick={() => setSending(true)}>
           <Icon name="send" />
           Send message
         </ActionButton>
@@ -56,7 +60,7 @@ export function TopicPage({ name, tab: wanted }: { name: string; tab: string | u
       {data && (
         <div className={error ? "stack stale" : "stack"}>
           <TopicTraffic usage={data.usage} />
-          <Tabs base={link("topics", name)} tabs={TABS} current={tab} />
+          <Tabs base={link("topics", name)} tabs={tabs} current={tab} />
           <Notice tone="good">{change.tab === tab && change.result}</Notice>
           {tab === "messages" && <MessageBrowser topic={name} partitions={data.topic.partitions} version={change.version} />}
           {tab === "partitions" && (

@@ -14,6 +14,7 @@ import { Table } from "../components/Table";
 import { currentSample, useFeed } from "../feed";
 import { byteRate, bytes, count, plural, rate, sum } from "../format";
 import { link, useParameter, usePoll } from "../hooks";
+import { useSeesAll } from "../permissions";
 import { CreateTopicDialog } from "../topics/CreateTopicDialog";
 import { trafficIn } from "../topics/traffic";
 
@@ -38,6 +39,7 @@ function useTopics(intervalMs: number) {
 export function TopicsPage() {
   const feed = useFeed();
   const { data, error } = useTopics((feed.cluster?.topics ?? 0) > MANY_TOPICS ? 6000 : 2000);
+  const seesAll = useSeesAll("topic");
   const [search, setSearch] = useParameter("filter");
   const [isCreating, setCreating] = useState(false);
   const wanted = useDeferredValue(search).toLowerCase();
@@ -49,6 +51,7 @@ export function TopicsPage() {
   function empty() {
     if (!data) return <Empty icon="clock" title={error ? "The topics are not available" : "Loading"} />;
     if (search) return <Empty icon="search" title="No topic matches" />;
+    if (!seesAll) return <Empty icon="topics" title="There is no topic that you may see" />;
     return (
       <Empty icon="topics" title="No topics yet" command="echo hello | drmq-send greetings">
         Create one here, or send a first message.
@@ -66,7 +69,7 @@ export function TopicsPage() {
         </ActionButton>
       </PageHeader>
       <Notice>{error}</Notice>
-      <Card title={search ? "Matching topics" : "All topics"} hint={data && `${plural(rows.length, "topic")} · ${rows.some((topic) => topic.live_bytes === null) ? "size unknown" : bytes(sum(rows, (topic) => topic.live_bytes ?? 0))}`}>
+      <Card title={search ? "Matching topics" : seesAll ? "All topics" : "Topics that you may see"} hint={data && `${plural(rows.length, "topic")} · ${rows.some((topic) => topic.live_bytes === null) ? "size unknown" : bytes(sum(rows, (topic) => topic.live_bytes ?? 0))}`}>
         <Table
           label="Topics"
           rows={rows}
@@ -87,6 +90,7 @@ export function TopicsPage() {
                 </>
               ),
               width: "30%",
+              wraps: true,
             },
             { title: "Partitions", sort: (topic) => topic.num_partitions, cell: (topic) => count(topic.num_partitions), isNumber: true },
             { title: "In", sort: (topic) => rateIn(topic) ?? -1, cell: (topic) => rate(rateIn(topic)), isNumber: true },

@@ -6,6 +6,7 @@ import { Empty } from "../components/Empty";
 import { Entry } from "../components/Entry";
 import { EntryCard } from "../components/EntryCard";
 import { PageHeader } from "../components/PageHeader";
+import { ScopeNote } from "../components/ScopeNote";
 import { duration, plural } from "../format";
 import { TransactionPartitions } from "../groups/TransactionPartitions";
 import { usePoll } from "../hooks";
@@ -19,6 +20,7 @@ export function TransactionsPage() {
   return (
     <>
       <PageHeader title="Transactions" />
+      <ScopeNote of={["transaction"]}>Only the transactions that you may see are listed.</ScopeNote>
       <EntryCard
         title="Open transactions"
         list={transactions}

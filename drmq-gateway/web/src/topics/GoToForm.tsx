@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import type { FormEvent } from "react";
 import type { MessageQuery } from "../api";
+import { dateTime } from "../format";
 
-/** An offset can be given only for one partition. */
-export function GoToForm({ hasOffset, onGo }: { hasOffset: boolean; onGo: (start: MessageQuery) => void }) {
+/** An offset can be given only for one partition. Give it a key that changes with `start`. */
+export function GoToForm({ start, hasOffset, onGo }: { start: MessageQuery; hasOffset: boolean; onGo: (start: MessageQuery) => void }) {
   function submit(event: FormEvent<HTMLFormElement>) {
     const form = new FormData(event.currentTarget);
     const [time, offset] = [form.get("time"), form.get("offset")];
@@ -19,8 +20,8 @@ export function GoToForm({ hasOffset, onGo }: { hasOffset: boolean; onGo: (start
 
   return (
     <form className="toolbar" onSubmit={submit}>
-      <input name="time" type="datetime-local" step={1} min="1974-01-01T00:00" aria-label="From time" title="From this local time" onInput={(event) => clear(event, "offset")} />
-      {hasOffset && <input className="short" name="offset" type="number" min={0} aria-label="From offset" placeholder="or offset" onInput={(event) => clear(event, "time")} />}
+      <input name="time" type="datetime-local" step={1} min="1974-01-01T00:00" defaultValue={start.time && dateTime(start.time).replace(" ", "T")} aria-label="From time" title="From this local time" onInput={(event) => clear(event, "offset")} />
+      {hasOffset && <input className="short" name="offset" type="number" min={0} defaultValue={start.offset} aria-label="From offset" placeholder="or offset" onInput={(event) => clear(event, "time")} />}
       <button className="button">Go to</button>
     </form>
   );

@@ -18,7 +18,7 @@ export function MessageRow({ message, showsTask }: { message: Message; showsTask
   const task = useMemo(() => showsTask && taskOf(message.value), [message, showsTask]);
 
   return (
-    <details className="message" onToggle={(event) => setOpen(event.currentTarget.open)}>
+    <details className="message" data-key={`${message.partition}:${message.offset}`} onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary>
         <Icon name="right" />
         <span className="number">{message.partition}</span>

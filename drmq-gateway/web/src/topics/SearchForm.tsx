@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import type { FormEvent } from "react";
+import { useState, type FormEvent } from "react";
 import type { MessageFilter } from "../api";
 import { compact } from "../format";
 
@@ -20,37 +20,37 @@ export function filterOf(by: string, term: string): MessageFilter {
   return { header: name.trim(), header_value: value?.trim() };
 }
 
+/** Give it a key that changes with the applied search, so that the box follows Back and links. */
 export function SearchForm({ search, onSearch }: { search: Search; onSearch: (search: Search) => void }) {
-  function submit(event: FormEvent<HTMLFormElement>) {
-    const form = new FormData(event.currentTarget);
+  const [term, setTerm] = useState(search.term);
+
+  function submit(event: FormEvent) {
     event.preventDefault();
-    onSearch({ by: String(form.get("by")), term: String(form.get("term")), bound: Number(form.get("bound")) });
+    onSearch({ ...search, term });
+  }
+
+  function type(text: string) {
+    setTerm(text);
+    if (text === "" && search.term) onSearch({ ...search, term: "" });
   }
 
   return (
     <form className="toolbar" role="search" onSubmit={submit}>
-      <input
-        className="grow"
-        name="term"
-        type="search"
-        aria-label="Search for"
-        placeholder="Text, a key, or header: value"
-        defaultValue={search.term}
-        onChange={(event) => event.target.value === "" && search.term && onSearch({ ...search, term: "" })}
-      />
-      <select name="by" aria-label="Search by" defaultValue={search.by}>
+      <input className="grow" type="search" aria-label="Search for" placeholder="Text, a key, or header: value" value={term} onChange={(event) => type(event.target.value)} />
+      <select aria-label="Search by" value={search.by} onChange={(event) => onSearch({ ...search, term, by: event.target.value })}>
         <option value="">Text</option>
         <option value="key">Key</option>
         <option value="header">Header</option>
       </select>
-      <select name="bound" aria-label="Search at most" defaultValue={search.bound}>
+      <select aria-label="Search at most" value={search.bound} onChange={(event) => onSearch({ ...search, term, bound: Number(event.target.value) })}>
         {BOUNDS.map((bound) => (
           <option key={bound} value={bound}>
             in {compact(bound)} messages
           </option>
         ))}
       </select>
-      <button className="button">Search</button>
+      <button className={term === search.term ? "button" : "button primary"}>Search</button>
+      {term !== search.term && <small className="unapplied">Not applied yet: the list shows {search.term ? `the matches of “${search.term}”` : "all messages"}.</small>}
     </form>
   );
 }

@@ -2,6 +2,7 @@
 import { produce } from "../api";
 import { Field } from "../components/Field";
 import { FormDialog } from "../components/FormDialog";
+import { useJobCheck } from "../jobs/useJobCheck";
 import { readQuantity, TIME_UNITS } from "./quantity";
 
 interface Props {
@@ -23,7 +24,10 @@ function parseHeaders(text: string): Record<string, string[]> {
 }
 
 export function SendDialog({ topic, partitions, onSent, onClose }: Props) {
+  const { check, override } = useJobCheck();
+
   async function send(field: (name: string) => string) {
+    await check(topic, field("value"), field);
     const { partition, offset } = await produce(topic, {
       key: field("key") || undefined,
       value: field("value"),
@@ -59,6 +63,7 @@ export function SendDialog({ topic, partitions, onSent, onClose }: Props) {
       <Field label="Headers" hint="One per line, as name: value">
         <textarea name="headers" rows={2} />
       </Field>
+      {override}
     </FormDialog>
   );
 }

@@ -7,7 +7,7 @@ import { FormDialog } from "../components/FormDialog";
 import { Icon } from "../components/Icon";
 import { bytes, count, dateTime, duration, plural } from "../format";
 import { link, usePoll } from "../hooks";
-import { useDenial } from "../permissions";
+import { useDenial, useSeesAll } from "../permissions";
 import { ReplicasCard } from "./ReplicasCard";
 import { CLEANUPS, listSettings, valueOf, type Setting } from "./settings";
 import { SettingsDialog } from "./SettingsDialog";
@@ -31,6 +31,7 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
   const pin = usage.partitions[pinned];
   const need = ["manage", "topic", name] as const;
   const denial = useDenial()(need);
+  const seesGroups = useSeesAll("group");
   const close = () => setDialog(undefined);
 
   async function purge() {
@@ -66,7 +67,7 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
                 <dt>Kept because</dt>
                 <dd>
                   {pin.pinned_by === null ? (
-                    `No group reads partition ${pinned}`
+                    `No group${seesGroups ? "" : " that you may see"} reads partition ${pinned}`
                   ) : (
                     <>
                       Group <a href={link("groups", pin.pinned_by)}>{pin.pinned_by}</a> has not finished offset {count(pin.pinned_offset)} of partition {pinned} ({pin.pinned_state})
@@ -81,23 +82,25 @@ export function TopicSettings({ topic, usage, onChange }: Props) {
         </div>
       </Card>
       <ReplicasCard name={name} />
-      <Card title="Delete data" hint={denial ?? "This cannot be undone."}>
-        <div className="card-body">
-          <div className="choice">
-            <p>Delete all messages, and keep the topic and its groups.</p>
-            <ActionButton needs={[need]} className="button destructive" onClick={() => setDialog("purge")}>
-              Purge messages
-            </ActionButton>
+      {!denial && (
+        <Card title="Delete data" hint="This cannot be undone.">
+          <div className="card-body">
+            <div className="choice">
+              <p>Delete all messages, and keep the topic and its groups.</p>
+              <ActionButton needs={[need]} className="button destructive" onClick={() => setDialog("purge")}>
+                Purge messages
+              </ActionButton>
+            </div>
+            <div className="choice">
+              <p>Delete the topic, its messages and its committed offsets.</p>
+              <ActionButton needs={[need]} className="button destructive" onClick={() => setDialog("delete")}>
+                <Icon name="trash" />
+                Delete topic
+              </ActionButton>
+            </div>
           </div>
-          <div className="choice">
-            <p>Delete the topic, its messages and its committed offsets.</p>
-            <ActionButton needs={[need]} className="button destructive" onClick={() => setDialog("delete")}>
-              <Icon name="trash" />
-              Delete topic
-            </ActionButton>
-          </div>
-        </div>
-      </Card>
+        </Card>
+      )}
       {dialog === "settings" && settings && <SettingsDialog settings={settings} usage={usage} onSaved={() => onChange("The settings are saved.")} onClose={close} />}
       {dialog === "purge" && (
         <FormDialog title={`Purge ${name}?`} action="Purge" confirmName={name} onSubmit={purge} onClose={close}>

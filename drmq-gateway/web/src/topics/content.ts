@@ -23,7 +23,7 @@ export function bytesText(value: HeaderValue): string {
   return value === null ? "(null)" : typeof value === "string" ? value : content(null, value.base64).text;
 }
 
-export function headersOf({ headers = {} }: Message): [name: string, value: string][] {
+export function headersOf({ headers = {} }: Partial<Pick<Message, "headers">>): [name: string, value: string][] {
   if (Array.isArray(headers)) return headers.map(({ key = null, value = null }) => [bytesText(key), bytesText(value)]);
   return Object.entries(headers).flatMap(([name, values]) => [values].flat().map((value): [string, string] => [name, bytesText(value)]));
 }

@@ -32,16 +32,16 @@ const REQUEST_MESSAGES_MAX = 1000;
 
 /**
  * Saves the messages that match `query` as JSON lines, oldest first, as drmq-recv --json writes them. At a limit, it
- * keeps the newest ones. Returns how many it has saved, and whether those are all.
+ * keeps those that come first in the query's order. Returns how many it has saved, and whether those are all.
  */
-export async function saveMessages(topic: string, query: Omit<MessageQuery, "order">, signal: AbortSignal, onProgress: (n: number) => void) {
+export async function saveMessages(topic: string, query: MessageQuery, signal: AbortSignal, onProgress: (n: number) => void) {
   const lines = [];
   let [size, left] = [0, query.max_scanned ?? Number.MAX_SAFE_INTEGER];
   let cursor: string | undefined;
 
   do {
     const limit = Math.min(REQUEST_MESSAGES_MAX, EXPORT_MESSAGES_MAX - lines.length);
-    const part = await getMessages(topic, { ...query, order: "newest", cursor, limit, max_scanned: left }, signal);
+    const part = await getMessages(topic, { ...query, cursor, limit, max_scanned: left }, signal);
     for (const message of part.messages) {
       const line = `${JSON.stringify(message)}\n`;
       lines.push(line);
@@ -52,8 +52,8 @@ export async function saveMessages(topic: string, query: Omit<MessageQuery, "ord
     onProgress(lines.length);
   } while (cursor !== undefined && left > 0 && lines.length < EXPORT_MESSAGES_MAX && size < EXPORT_CHARACTERS_MAX);
 
-  download(topic, lines.reverse());
-  return { saved: lines.length, isComplete: cursor === undefined };
+  download(topic, query.order === "newest" ? lines.reverse() : lines);
+  return { saved: lines.length, isComplete: cursor === undefined, order: query.order };
 }
 
 export async function savePage(topic: string, newestFirst: Message[], signal: AbortSignal) {

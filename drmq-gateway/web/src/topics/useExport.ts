@@ -5,7 +5,7 @@ import type { Tone } from "../components/Badge";
 import { plural } from "../format";
 import { errorText } from "../hooks";
 
-type Save = (signal: AbortSignal, onProgress: (n: number) => void) => Promise<{ saved: number; isComplete: boolean }>;
+type Save = (signal: AbortSignal, onProgress: (n: number) => void) => Promise<{ saved: number; isComplete: boolean; order?: string }>;
 
 export function useExport(topic: string) {
   const [running, setRunning] = useState<AbortController>();
@@ -20,11 +20,11 @@ export function useExport(topic: string) {
     setProgress(0);
     setResult(undefined);
     try {
-      const { saved, isComplete } = await save(abort.signal, setProgress);
+      const { saved, isComplete, order } = await save(abort.signal, setProgress);
       setResult(
         isComplete
           ? { tone: "good", text: `Saved ${plural(saved, "message")}.` }
-          : { tone: "warn", text: `The export reached its limit, and has only the newest ${plural(saved, "message")}. To read the whole topic, run: drmq-recv ${topic} -e --json` },
+          : { tone: "warn", text: `The export reached its limit, and has only the ${order} ${plural(saved, "message")}. To read the whole topic, run: drmq-recv ${topic} -e --json` },
       );
     } catch (error) {
       if (!abort.signal.aborted) setResult({ tone: "bad", text: `Nothing was saved. ${errorText(error)}` });
