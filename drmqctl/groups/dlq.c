@@ -714,7 +714,7 @@ const struct verb dlq_verbs[] = {
           .example = "dlq list billing" },
         { "dlq errors",
           "GROUP TOPIC",
-          "count dead letters by their kind of error",
+          "count dead letters by their error",
           dlq_errors,
           .example = "dlq errors billing orders --since 2h",
           .details = "dlq show, dlq retry and dlq delete take the same options.",

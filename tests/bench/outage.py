@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """outage.py [LETTERS]: times the grouping, retry and deletion of an outage's dead letters, with tools from PATH."""
 
+import collections
 import json
 import random
 import sys
@@ -48,16 +49,18 @@ def main() -> None:
 
         fail_jobs(node, n)
         start = time.monotonic()
-        kinds = [json.loads(line) for line in dlq("errors", "--json")]
+        kinds: collections.Counter[str] = collections.Counter()
+        for row in map(json.loads, dlq("errors", "--json")):
+            kinds[row["whole_kind"]] += row["count"]
         print(f"errors: {n} letters of {len(kinds)} kinds in {time.monotonic() - start:.1f} s", flush=True)
         record_turn("outage-errors", "DRMQ", time.monotonic() - start)
-        assert sum(kind["count"] for kind in kinds) == n, kinds
-        for verb, kind in zip(("http", "retry", "delete"), kinds, strict=True):
-            start, name = time.monotonic(), kind["kind"]
+        assert kinds.total() == n, kinds
+        for verb, name in zip(("http", "retry", "delete"), kinds, strict=True):
+            start = time.monotonic()
             changed = retry_over_http(node, name) if verb == "http" else len(dlq(verb, "--kind", name, "--yes"))
             print(f"{verb}: {changed} letters in {time.monotonic() - start:.1f} s", flush=True)
             record_turn(f"outage-{verb}", "DRMQ", time.monotonic() - start)
-            assert changed == kind["count"], kind
+            assert changed == kinds[name], name
         assert not dlq("errors")
 
 

@@ -15,6 +15,7 @@ import { BatchTask } from "../jobs/BatchTask";
 import { jobLink, viewLink } from "../jobs/links";
 import { StateBadge } from "../jobs/StateBadge";
 import { bytesText } from "../topics/content";
+import { errorLine } from "../topics/failure";
 
 const PREVIEW_CHARACTERS = 300;
 const STATES = [["", "All"], ["failed", "Failed"]] as const;
@@ -42,11 +43,12 @@ export function BatchPage({ topic, batch }: { topic: string; batch: string }) {
           label="Jobs"
           rows={results.data?.results ?? []}
           rowKey={(row) => row.job}
+          detail={(row) => row.error && errorLine(bytesText(row.error), row.exit_status !== undefined)}
           empty={onlyFailed && results.data && <Empty icon="check" title={results.data.next || pages.start ? "No failed job on this page" : "No job of this batch is failed now"} />}
           columns={[
             { title: "Job", cell: (row) => <a href={jobLink(topic, row.job, data?.group)}>{row.job}</a>, width: "140px" },
             { title: "State", cell: (row) => <StateBadge state={row.status ?? row.state} />, width: "120px" },
-            { title: "Result or error", cell: (row) => <code>{bytesText(row.value ?? row.error ?? "").slice(0, PREVIEW_CHARACTERS)}</code>, isWide: true },
+            { title: "Result", cell: (row) => <code>{bytesText(row.value ?? "").slice(0, PREVIEW_CHARACTERS)}</code>, isWide: true },
           ]}
         />
       </Card>
