@@ -720,6 +720,7 @@ static int nack(struct http_request *q) {
                 l.n,
                 &(struct nack){
                         .is_rejected = is_rejected,
+                        .is_exhausted = is_rejected && http_header(q, "Drmq-Last-Attempt"),
                         .is_snoozed = is_snoozed,
                         .is_declined = http_header(q, "Drmq-Decline"),
                         .disables_breaker = http_header(q, "Drmq-No-Breaker"),

@@ -725,6 +725,7 @@ int operation_nack(drmq_client *c,
         const struct receipts_config extras = { .reason = nack->reason,
                                                 .runs = nack->runs,
                                                 .is_declined = nack->is_declined,
+                                                .is_exhausted = nack->is_exhausted,
                                                 .disables_breaker = nack->disables_breaker };
 
         return receipts_start(c,

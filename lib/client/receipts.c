@@ -146,6 +146,7 @@ static int part_start(struct receipts *t,
         settle.is_too_large = config->results && config->results->is_too_large;
         settle.is_start = config->is_start;
         settle.is_declined = config->is_declined;
+        settle.is_exhausted = config->is_exhausted;
         settle.disables_breaker = config->disables_breaker;
         step.topic = (char **) config->topics;
         step.n_topic = config->n_topics;

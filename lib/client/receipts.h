@@ -27,6 +27,7 @@ struct receipts_config {
         const char *reason;                           /* of SETTLE_NACK or SETTLE_REJECT */
         size_t n_reason;                              /* 0: there is none */
         bool is_start, is_declined, disables_breaker; /* as in GroupSettleRequest */
+        bool is_exhausted;                            /* likewise */
         uint64_t member; /* that has the messages, if they are to be held for the first time */
         bool is_return;  /* of SETTLE_EXTEND: instead, the member's receive returns them unused */
         void (*on_done)(void *userdata); /* optional; it must not free the receipts */

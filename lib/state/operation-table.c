@@ -324,6 +324,8 @@ static const struct operation_type group_rows[] = {
                 .text = "group {group_id}: {offset} starts, delivery {delivery}", .has_result = true },
         [GROUP_OP_NO_BREAKER] = { 11, group_apply_no_breaker, { ULEB(group_id) },
                 .text = "group {group_id}: no breaker by default", .has_result = true },
+        [GROUP_OP_REPEATS] = { 15, group_apply_repeats, { ULEB(group_id), ULEB(number) },
+                .text = "group {group_id}: {number} received again", .has_result = true },
         [GROUP_OP_STEPS_CLAIM] = { 11, steps_apply_claim, { ULEB(partition_id) },
                 .text = "the leader runs the steps of {partition}", .has_result = true },
         [GROUP_OP_STEPS_FINISH] = { 11, steps_apply_finish,

@@ -124,7 +124,7 @@ operation_apply_fn steps_apply_claim, steps_apply_finish, steps_apply_sent, step
 operation_apply_fn group_apply_receive, group_apply_return;
 operation_apply_fn slots_apply_request, group_slots_apply, group_apply_bind;
 operation_apply_fn retry_order_apply, group_apply_confirms, group_apply_begin,
-        group_apply_no_breaker;
+        group_apply_no_breaker, group_apply_repeats;
 operation_apply_fn job_records_apply, job_link_apply, job_kept_apply, job_rules_apply;
 operation_apply_fn transaction_apply_slot, transaction_apply_status, transaction_apply_add,
         transaction_apply_forget, transaction_apply_open, transaction_apply_offset,

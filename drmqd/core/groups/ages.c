@@ -7,7 +7,9 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/shard/lag.h"
 #include "state/groups/dispatch/group-keys.h"
+#include "state/groups/leases/snoozes.h"
 #include "state/id-table.h"
 
 #define READ_BYTES ((size_t) 16 << 10)
@@ -15,11 +17,13 @@
 #define LOOP_BYTES_MAX ((size_t) 1 << 20)
 #define SAMPLES_MAX ((size_t) 1 << 18)
 #define UNUSED_USEC_MAX (10 * USEC_PER_MINUTE)
+constexpr unsigned RETURNED_MAX = 1024; /* in one batch */
 
 struct due_message {
         uint64_t offset;
         int64_t due_ms; /* 0: there is none */
         int64_t expires_at_ms;
+        uint32_t n_waits; /* as from count_waits() */
 };
 
 struct sample {
@@ -28,6 +32,7 @@ struct sample {
         usec_t used_usec;
         uint64_t partition_id;
         uint64_t group_id;    /* 0 for a reader that commits offsets */
+        bool is_unjoined;     /* and for a group from group_init_unjoined() */
         uint64_t first, next; /* the reader's first due offset, and where the search continues */
         struct due_message oldest;
         uint64_t age_ms;
@@ -43,6 +48,7 @@ struct ages {
         struct log_read *read; /* for the first sample in the queue; NULL if no job runs */
         uint64_t second;
         size_t loop_bytes; /* read in that second */
+        struct group unjoined; /* for first_reader() */
 };
 
 /* A sample with its objects in the state, which are valid until the next event. */
@@ -55,10 +61,10 @@ struct reader {
 
 /* ---- One sample ---- */
 
-/* Returns the first offset from @offset on that may hold a due message, or UINT64_MAX. */
+/* Returns the first offset from @offset on that may hold a due message that is no retry, or UINT64_MAX. */
 static uint64_t next_due(const struct reader *r, uint64_t offset) {
         struct job_search search = {
-                r->shard->state, r->partition, r->group, .wanted = JOBS_READY
+                r->shard->state, r->partition, r->group, .wanted = JOBS_READY, .skips_retries = true
         };
         struct job_cursor found;
         uint64_t end;
@@ -70,8 +76,16 @@ static uint64_t next_due(const struct reader *r, uint64_t offset) {
         return job_search_next(&search, &found) ? found.offset : search.next.offset;
 }
 
+/* Grows with each failure and snooze of a message that is not leased. */
+static uint32_t count_waits(const struct reader *r, uint64_t offset) {
+        const struct waiting *w = r->group ? group_waiting(r->group, offset) : nullptr;
+
+        return w ? w->n_failures + snoozes_of(r->group, offset) : 0;
+}
+
 static bool is_due(const struct reader *r, const struct due_message *m) {
         return m->due_ms > 0 && m->offset >= r->sample->first &&
+               count_waits(r, m->offset) == m->n_waits &&
                next_due(r, m->offset) == m->offset &&
                (m->expires_at_ms <= 0 || m->expires_at_ms > shard_now_ms(r->shard));
 }
@@ -79,7 +93,8 @@ static bool is_due(const struct reader *r, const struct due_message *m) {
 static void consider(const struct reader *r, struct due_message m) {
         struct due_message *oldest = &r->sample->oldest;
 
-        m.due_ms = MIN(m.due_ms, shard_now_ms(r->shard));
+        m.n_waits = count_waits(r, m.offset);
+        m.due_ms = MIN(m.n_waits > 0 ? INT64_MAX : m.due_ms, shard_now_ms(r->shard));
         if ((oldest->due_ms == 0 || m.due_ms < oldest->due_ms) && is_due(r, &m))
                 *oldest = m;
 }
@@ -94,7 +109,7 @@ static bool has_messages(const struct reader *r, struct slice batch, const struc
 }
 
 static void consider_slice(const struct reader *r, const struct log_read_slice *slice) {
-        const uint64_t offset = next_due(r, MAX(r->sample->next, slice->base_offset));
+        uint64_t offset = next_due(r, MAX(r->sample->next, slice->base_offset));
         /* Old packs do not have the append time. */
         const int64_t append_ms = source_time_of(
                 r->partition, offset, slice->append_time_ms ?: r->partition->last_append_ms);
@@ -103,11 +118,16 @@ static void consider_slice(const struct reader *r, const struct log_read_slice *
         if (batch_view_init(slice->batch.data, slice->batch.size, &v) < 0)
                 return;
         r->sample->next = (uint64_t) batch_next_offset(&v);
-        if (offset < r->sample->next && has_messages(r, slice->batch, &v))
+        if (offset >= r->sample->next || !has_messages(r, slice->batch, &v))
+                return;
+        /* A message that has returned does not tell the age of the rest of its batch. */
+        for (unsigned i = 0; offset < r->sample->next && i < RETURNED_MAX; i++) {
                 consider(r,
                          (struct due_message){ offset,
                                                MAX(append_ms, r->group ? slice->not_before_ms : 0),
-                                               slice->expires_at_ms });
+                                               .expires_at_ms = slice->expires_at_ms });
+                offset = count_waits(r, offset) > 0 ? next_due(r, offset + 1) : UINT64_MAX;
+        }
 }
 
 /* For a message that cannot be read, this returns the latest time at which it can have been appended (I3). */
@@ -177,6 +197,13 @@ static bool first_reader(struct ages *a, struct reader *ret) {
                                 s,
                                 state_partition(a->shard->state, s->partition_id),
                                 groups_find_id(&a->shard->state->groups, s->group_id) };
+        if (ret->partition && s->is_unjoined) {
+                ret->group = &a->unjoined;
+                group_init_unjoined(ret->group,
+                                    &a->shard->state->groups,
+                                    state_partition(a->shard->state, s->partition_id),
+                                    /* name= */ "");
+        }
         return ret->partition && (ret->group || s->group_id == 0);
 }
 
@@ -290,6 +317,7 @@ static uint64_t age_ms(struct ages *a, const char *group, struct reader r, uint6
         if (!s)
                 return (uint64_t) MAX(shard_now_ms(a->shard) - estimate_ms(r.partition, first),
                                       INT64_C(0));
+        s->is_unjoined = r.group && r.group->id == 0;
         if (!list_is_empty(&s->in_queue))
                 return s->age_ms; /* I2 */
 
@@ -312,10 +340,14 @@ static uint64_t age_ms(struct ages *a, const char *group, struct reader r, uint6
 }
 
 uint64_t ages_of_group_ms(struct ages *a, struct group *g) {
-        return age_ms(a,
-                      g->name,
-                      (struct reader){ a->shard, .partition = g->partition, .group = g },
-                      g->first_offset);
+        const int64_t retry_ms = group_first_retry_ms(g, shard_expiry_ms(a->shard));
+        const int64_t timer_ms = shard_timer_ms(a->shard);
+        const uint64_t ms = age_ms(a,
+                                   g->name,
+                                   (struct reader){ a->shard, .partition = g->partition, .group = g },
+                                   g->first_offset);
+
+        return MAX(ms, (uint64_t) (timer_ms - MIN(timer_ms, retry_ms)));
 }
 
 uint64_t

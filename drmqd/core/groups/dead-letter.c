@@ -344,10 +344,14 @@ static int pack_letter(const struct dead_letters *d,
         const struct waiting *w = group_waiting(g, d->offset);
         size_t n;
         struct log_read_slice slice = *log_read_slices(d->read, &n);
+        const struct failure *failure = failures_find(g, d->offset);
+        const bool is_exhausted = w->n_failures >= g->settings.tries ||
+                                  (failure && failure->kind == FAILURE_REASON &&
+                                   failure->exit_status == FAILURE_EXHAUSTED);
         const struct letter_facts facts = {
-                .why = d->is_raw                            ? DEAD_WHY_UNDECODABLE
-                       : w->n_failures >= g->settings.tries ? "failed"
-                                                            : "rejected",
+                .why = d->is_raw      ? DEAD_WHY_UNDECODABLE
+                       : is_exhausted ? "failed"
+                                      : "rejected",
                 .group = g->name,
                 .topic = source->topic->name,
                 .partition = source->number,
@@ -358,7 +362,7 @@ static int pack_letter(const struct dead_letters *d,
                 .n_failures = w->n_failures,
                 .time_ms = shard_now_ms(d->shard),
                 .source = &slice,
-                .failure = failures_find(g, d->offset),
+                .failure = failure,
         };
 
         slice.append_time_ms = source_time_of(g->partition, d->offset, slice.append_time_ms);

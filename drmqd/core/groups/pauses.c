@@ -6,20 +6,56 @@
 #include "drmqd/core/node/route.h"
 #include "state/groups/settings/group-stored.h"
 
+static bool marks_cover(const struct state *metadata, const char *group, const struct topic *t) {
+        const enum pause_mark mark = stored_pause(metadata, group, t->partitions[0]->id);
+
+        return mark == MARK_NONE ? stored_is_wholly_paused(metadata, group) : mark == MARK_PAUSED;
+}
+
+static bool is_marked_paused(const struct state *metadata, const struct awaiting *a) {
+        return stored_pause(metadata, a->name, a->place->topic->partitions[0]->id) == MARK_PAUSED;
+}
+
+bool pauses_cover_awaited(const struct state *metadata, const struct awaiting *a) {
+        return a->is_assumed ? is_marked_paused(metadata, a)
+                             : marks_cover(metadata, a->name, a->place->topic);
+}
+
+/* I3. It looks for the awaited group only in this node's replicas. */
+static bool queue_is_paused(const struct broker *b, const struct shard *s, uint64_t partition_id) {
+        struct awaiting a;
+
+        if (!awaited_find(b, s, state_partition(s->state, partition_id), &a) ||
+            !is_marked_paused(broker_metadata_state(b), &a))
+                return false;
+        for (uint32_t i = 0; i < a.place->topic->n_partitions; i++) {
+                const struct topic_partition *tp = a.place->topic->partitions[i];
+                const struct shard *other = broker_find_shard(b, broker_shard_of(b, tp));
+
+                if (other && other->state && groups_find(&other->state->groups, tp->id, a.name))
+                        return false;
+        }
+        return true;
+}
+
+/* Whether the group is on the partition, or is awaited there (I3). */
+static bool has_group(const struct broker *b, const struct shard *s, uint64_t id, const char *group) {
+        struct awaiting a;
+
+        return groups_find(&s->state->groups, id, group) ||
+               (awaited_find(b, s, state_partition(s->state, id), &a) && streq(a.name, group));
+}
+
 size_t
 pauses_log(struct broker *b, struct shard *s, const char *group, const uint64_t *ids, size_t n) {
         const struct state *metadata = broker_metadata_state(b);
         size_t n_logged = 0;
 
-        for (size_t i = 0; i < n && stored_has_any(metadata, group); i++) {
+        for (size_t i = 0; i < n; i++) {
                 const struct topic_partition *tp = state_topic_partition(metadata, ids[i]);
-                enum pause_mark mark;
 
-                if (!tp || groups_find(&s->state->groups, ids[i], group))
-                        continue;
-                mark = stored_pause(metadata, group, tp->topic->partitions[0]->id);
-                if (mark == MARK_NONE ? !stored_is_wholly_paused(metadata, group)
-                                      : mark == MARK_RESUMED)
+                if (!tp || groups_find(&s->state->groups, ids[i], group) ||
+                    !(marks_cover(metadata, group, tp->topic) || queue_is_paused(b, s, ids[i])))
                         continue;
                 group_write_change(coordinator_write(s->coordinator),
                                    GROUP_CHANGE_PAUSE,
@@ -94,7 +130,7 @@ void pauses_compare(
                 tp = state_topic_partition(metadata, id);
                 if (id == WHOLE_GROUP ? !stored_is_wholly_paused(metadata, c->group)
                                       : !tp || (broker_shard_of(b, tp) == s->number &&
-                                                !groups_find(gs, id, c->group)))
+                                                !has_group(b, s, id, c->group)))
                         on_news(userdata, c->group, id, NEWS_LEFT);
         }
 

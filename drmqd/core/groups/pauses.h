@@ -11,10 +11,14 @@
  *
  *  I1  If the marks cover a partition, the operation that creates the group there is followed by a pause in the same entry.
  *  I2  The mark of the whole group counts only while the group is paused on a topic that exists.
+ *  I3  An awaited group (awaited.h) keeps its marks. While it is paused and exists on no partition, the pause is meant for the
+ *      queue's workers under any name, so it covers each group that joins.
  */
 
+#include "drmqd/core/groups/awaited.h"
 #include "drmqd/core/node/core.h"
 
+bool pauses_cover_awaited(const struct state *metadata, const struct awaiting *a);
 /* Logs a pause for each of the partitions that needs one (I1). Call it after writing the operations that create the
  * group. Returns the number of operations. */
 size_t

@@ -5,11 +5,13 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/groups/ages.h"
+#include "drmqd/core/groups/awaited.h"
 #include "drmqd/core/groups/coordinator.h"
 #include "drmqd/core/groups/idle.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/group-starts.h"
+#include "drmqd/core/service/groups/workers.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/shard/lag.h"
 #include "state/groups/dead-letter.h"
@@ -36,6 +38,7 @@ struct group_scrape {
         enum pass pass;
         uint64_t shard_number; /* 0 stands for the ordered groups */
         struct group_cursor cursor;
+        uint64_t awaited_id;               /* the next partition for walk_awaited(); UINT64_MAX: none */
         struct shard *shard;               /* during one event, as are the next two */
         const struct partition *partition; /* NULL if it has no message */
         const struct topic_partition *place;
@@ -71,6 +74,7 @@ static struct group_series *series_of(struct series_table *t, struct series_key 
 static void series_free(struct series_table *t, struct group_series *s) {
         heap_remove(&t->by_rank, &s->by_rank);
         map_remove(&t->by_names, &s->by_names);
+        worker_set_done(&s->workers);
         mem_free(s);
 }
 
@@ -129,8 +133,6 @@ add_group(struct group_series *s, const struct shard *shard, struct group *g, bo
 
         s->has_rest = true;
         s->values[VALUE_LAG] += job_counts_sum(&counts);
-        s->values[VALUE_MEMBERS] = MAX(s->values[VALUE_MEMBERS],
-                                       (uint64_t) (g->members.n_nodes + receivers_count(shard, g)));
         s->values[VALUE_LEASES] += g->n_leased;
         s->values[VALUE_WAITING] +=
                 g->n_waiting[WAITING_READY] + (group_moves_ahead(g) ? 0 : group_n_due(g));
@@ -151,6 +153,16 @@ add_group(struct group_series *s, const struct shard *shard, struct group *g, bo
         add_due(s,
                 n_due,
                 n_due > 0 ? ages_of_group_ms(coordinator_ages(shard->coordinator), g) : 0);
+}
+
+/* The sum of the pairs without a series has the workers of its largest partition. Returns the cost. */
+static unsigned add_workers(struct group_scrape *x, struct group_series *s, const struct group *g) {
+        _cleanup_(worker_set_done) struct worker_set own = {};
+        struct worker_set *set = s == &x->sums.leases.others ? &own : &s->workers;
+
+        x->has_failed |= workers_find(x->shard, g, set) < 0;
+        s->values[VALUE_MEMBERS] = MAX(s->values[VALUE_MEMBERS], (uint64_t) set->n);
+        return (unsigned) (set->n + g->members.n_nodes);
 }
 
 static void add_lowest_age(struct group_scrape *x) {
@@ -227,12 +239,31 @@ static unsigned visit(const struct group_item *item, void *userdata) {
         cost = SERIES_COST + group_item_cost(item, x->partition);
         if (item->group) {
                 add_group(s, x->shard, item->group, is_idle);
-                return cost + AGE_COST;
+                return cost + AGE_COST + add_workers(x, s, item->group);
         }
         lag = shard_offset_lag(x->shard, x->partition, item->offset);
         s->has_rest = true;
         s->values[VALUE_LAG] += lag;
         return is_idle ? cost : cost + add_due_offset(x, s, key, item->offset, lag);
+}
+
+/* Like group_walk(), for the guessed groups that partitions await. */
+static bool walk_awaited(struct group_scrape *x, int64_t *budget) {
+        for (struct map_node *n = map_find_ge(&x->shard->state->partitions, &x->awaited_id); n;
+             n = map_next(n)) {
+                struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+                struct awaiting a;
+                struct group g;
+
+                x->awaited_id = p->id;
+                if (--*budget < 0)
+                        return false;
+                if (awaited_group(x->broker, x->shard, p, &a, &g) && !a.is_assumed)
+                        *budget -= visit(
+                                &(struct group_item){ a.name, p->id, g.used_ms, .group = &g }, x);
+        }
+        x->awaited_id = UINT64_MAX;
+        return true;
 }
 
 /* ---- Ordered groups ---- */
@@ -242,8 +273,9 @@ static unsigned
 visit_owned(struct group_scrape *x, const char *group, const struct ordered_partition *owned) {
         const struct topic_partition *tp =
                 state_topic_partition(broker_metadata_state(x->broker), owned->id);
+        struct group_series *s;
         struct series_key key;
-        uint64_t offset;
+        uint64_t offset, lag;
 
         x->shard = tp ? broker_find_shard(x->broker, broker_shard_of(x->broker, tp)) : NULL;
         if (!x->shard || !x->shard->state || !shard_is_writable(x->shard))
@@ -256,13 +288,12 @@ visit_owned(struct group_scrape *x, const char *group, const struct ordered_part
         key = (struct series_key){ group, tp->topic->name };
         if (x->pass == PASS_CHOOSE)
                 return 8 + choose(x, &x->sums.offsets, key, RANK_IN_USE);
-        offset = owned->owner->details.data ? starts_estimate(x->broker, x->partition, group)
-                                            : x->partition->first_offset;
-        return 16 + add_due_offset(x,
-                                   series_of(&x->sums.offsets, key),
-                                   key,
-                                   offset,
-                                   shard_offset_lag(x->shard, x->partition, offset));
+        offset = starts_of_uncommitted(x->broker, x->partition, group, owned->owner->details.data);
+        lag = shard_offset_lag(x->shard, x->partition, offset);
+        s = series_of(&x->sums.offsets, key);
+        s->has_rest = true;
+        s->values[VALUE_LAG] += lag;
+        return 16 + add_due_offset(x, s, key, offset, lag);
 }
 
 /* Only the coordinator counts members, so that the sum over all nodes is the whole. */
@@ -337,7 +368,7 @@ static void start_over(struct group_scrape *x) {
         x->sums = (struct group_sums){ .leases = x->sums.leases, .offsets = x->sums.offsets };
         x->leaderships = hash_leaderships(x->broker);
         x->pass = PASS_CHOOSE;
-        x->shard_number = x->lowest_id = 0;
+        x->shard_number = x->lowest_id = x->awaited_id = 0;
         x->cursor = (struct group_cursor){};
 }
 
@@ -351,7 +382,7 @@ static bool walk_shard(struct group_scrape *x, int64_t *budget) {
                 x->lowest_id = 0;
                 return true;
         }
-        if (!group_walk(x->shard->state, &x->cursor, budget, visit, x))
+        if (!walk_awaited(x, budget) || !group_walk(x->shard->state, &x->cursor, budget, visit, x))
                 return false;
         add_lowest_age(x);
         return true;
@@ -371,6 +402,7 @@ static bool gather(struct group_scrape *x, int64_t budget) {
                 next = broker_shard_place(b, x->shard_number + 1);
                 x->shard_number = next < b->n_shards ? b->shards[next]->number : SHARD_METADATA;
                 x->pass += next == b->n_shards;
+                x->awaited_id = 0;
                 x->cursor = (struct group_cursor){};
         }
         return true;

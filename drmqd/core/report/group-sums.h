@@ -11,6 +11,7 @@
  */
 
 #include "base/heap.h"
+#include "base/worker-set.h"
 #include "drmqd/core/conn/request.h"
 
 /* For lease groups, and again for the groups that commit offsets. */
@@ -40,6 +41,7 @@ struct group_series {
         struct heap_node by_rank;
         char *group, *topic; /* in the same allocation */
         uint64_t values[_GROUP_VALUE_MAX];
+        struct worker_set workers;
         bool has_due;  /* the values from VALUE_DUE on are reported */
         bool has_rest; /* the others are */
 };

@@ -18,8 +18,7 @@ static const struct {
                         "Messages that the consumer group has not finished processing." },
         [VALUE_MEMBERS] = { "drmq_group_members",
                             "gauge",
-                            "Members of the consumer group, counted on the partition that "
-                            "has the most." },
+                            "Workers of the consumer group, on the partitions that this node leads." },
         [VALUE_LEASES] = { "drmq_group_leases_messages",
                            "gauge",
                            "Messages currently leased to members." },
@@ -187,8 +186,8 @@ static void report_offset_groups(struct exposition *e,
         exposition_family(e,
                           "drmq_offset_group_lag_messages",
                           "gauge",
-                          "Messages after the committed offsets of a Kafka group, an ordered group "
-                          "or a standalone consumer.");
+                          "Messages that a Kafka group, an ordered group or a standalone consumer "
+                          "has not committed.");
         report_series(e, b, o, t, VALUE_LAG);
         if (!o->has_lost)
                 exposition_number(e, NULL, 0, t->others.values[VALUE_LAG]);

@@ -27,6 +27,18 @@
 #define RETRY_USEC USEC_PER_SEC
 /* A receive whose time is over waits this long for the leader to read the keys of new messages. */
 #define KEYS_USEC USEC_PER_SEC
+/* The workers of a paused group end their polls every second to report the pause, and ask again within this time. */
+constexpr usec_t REST_USEC = 2 * USEC_PER_SEC;
+constexpr size_t RESTS_MAX = 1024;
+
+/* A receiver between two such polls. */
+struct rest {
+        struct list link;
+        usec_t end_usec;
+        uint64_t topic_id;
+        struct receiver receiver;
+        char group[]; /* followed by the receiver's name */
+};
 
 struct receivers {
         struct broker *broker;
@@ -39,6 +51,8 @@ struct receivers {
         uint64_t seen_index;
         struct io_timer timer;
         struct guess_budget guess_budget;
+        struct list rests; /* oldest first */
+        size_t n_rests;
 };
 
 struct queue_key {
@@ -58,7 +72,7 @@ struct queue {
         struct list active;
         struct receivers *all;
         struct queue_key key; /* owns what it points to */
-        struct list waiting;
+        struct list waiting, taking;
         size_t n_receives;  /* also those whose operation is in flight */
         uint64_t n_claimed; /* the jobs that those will take */
         uint64_t n_changes;
@@ -70,6 +84,7 @@ struct queue {
 
 struct receive {
         struct list link; /* queue.waiting; empty while its operation is in flight */
+        struct list in_taking; /* queue.taking, during that time */
         struct map_node by_member;
         struct group_ask ask;
         struct io_timer timer;
@@ -197,6 +212,7 @@ static struct queue *queue_get(struct receivers *all, struct queue_key key, uint
         u->n_watches = 2 * key.n;
         list_init(&u->active);
         list_init(&u->waiting);
+        list_init(&u->taking);
         (void) map_insert(&all->queues, &key, &u->node, NULL);
         for (size_t i = 0; i < u->n_watches; i++)
                 queue_watch(u, i);
@@ -224,6 +240,59 @@ static struct supply queue_supply(struct queue *u) {
         return y;
 }
 
+/* ---- Rests ---- */
+
+static void rest_free(struct receivers *all, struct rest *x) {
+        list_remove(&x->link);
+        all->n_rests--;
+        mem_free(x);
+}
+
+static bool rest_is_of(const struct rest *x, uint64_t topic_id, const char *group) {
+        return x->topic_id == topic_id && streq(x->group, group);
+}
+
+static struct receiver receiver_of(const struct receive *v) {
+        const Drmq__Proto__GroupJoinRequest *q = v->message->join;
+
+        return (struct receiver){
+                q->name, q->member, q->window, list_is_empty(&v->link) ? RECEIVER_TAKING : RECEIVER_WAITING
+        };
+}
+
+/* Ends the rest of the receive's worker, and those whose time is over. */
+static void rests_end(const struct receive *v) {
+        const struct queue *u = v->queue;
+        const usec_t now = io_now(u->all->broker->io);
+
+        LIST_FOREACH(&u->all->rests, x, struct rest, link)
+                if (x->end_usec <= now || (rest_is_of(x, u->key.topic_id, u->key.group) &&
+                                           streq(x->receiver.name, v->message->join->name)))
+                        rest_free(u->all, x);
+}
+
+/* Without room, the worker is not counted until it asks again. */
+static void rest_begin(const struct receive *v) {
+        const char *name = v->message->join->name;
+        const struct queue *u = v->queue;
+        struct rest *x;
+
+        rests_end(v);
+        x = u->all->n_rests < RESTS_MAX
+                    ? mem_alloc(sizeof(*x) + strlen(u->key.group) + strlen(name) + 2)
+                    : nullptr;
+        if (!x)
+                return;
+        x->end_usec = usec_add(io_now(u->all->broker->io), REST_USEC);
+        x->topic_id = u->key.topic_id;
+        x->receiver = receiver_of(v);
+        x->receiver.state = RECEIVER_RESTING;
+        x->receiver.name = memcpy(
+                mempcpy(x->group, u->key.group, strlen(u->key.group) + 1), name, strlen(name) + 1);
+        list_append(&u->all->rests, &x->link);
+        u->all->n_rests++;
+}
+
 /* ---- One receive ---- */
 
 static int member_compare(const void *key, const struct map_node *n) {
@@ -245,6 +314,7 @@ static struct request *receive_free(struct receive *v) {
         if (!v->is_superseded)
                 map_remove(&all->by_member, &v->by_member);
         list_remove(&v->link);
+        list_remove(&v->in_taking);
         io_timer_cancel(all->broker->io, &v->timer);
         budget_release(&all->broker->polls, v->poll_bytes);
         if (--v->queue->n_receives == 0)
@@ -294,6 +364,7 @@ static void receive_on_logged(struct group_ask *ask, int error, const uint8_t *r
         struct queue *u = v->queue;
         struct shard *s = u->all->shard;
 
+        list_remove(&v->in_taking);
         u->n_claimed -= v->n_claimed;
         if (result != GROUP_STALE)
                 list_remove(&u->active); /* other queues under the same limit go first */
@@ -357,6 +428,7 @@ static uint64_t receive_propose(struct receive *v, uint64_t n_jobs, bool joins) 
         struct coordinator *c = u->all->shard->coordinator;
 
         list_remove(&v->link);
+        list_append(&u->taking, &v->in_taking);
         v->n_claimed = MIN(n_jobs, (uint64_t) q->window);
         u->n_claimed += v->n_claimed;
         v->n_changes = u->n_changes;
@@ -414,6 +486,8 @@ static bool receive_park(struct receive *v) {
         else
                 list_append(&v->queue->waiting, &v->link);
         v->has_waited = !v->is_due;
+        if (v->message->is_paused)
+                rests_end(v);
         queue_activate(v->queue);
         return true;
 }
@@ -457,8 +531,11 @@ void receivers_hurry(struct request *r) {
         struct receive *v = r->on_gone == receive_on_gone ? r->userdata : NULL;
 
         r->is_hurried = true;
-        if (v && !list_is_empty(&v->link))
-                receive_respond(v, GROUP_STALE);
+        if (!v || list_is_empty(&v->link))
+                return;
+        if (v->message->is_paused)
+                rest_begin(v);
+        receive_respond(v, GROUP_STALE);
 }
 
 /* I3. Returns whether an earlier request of the member has leases, or may be about to get some. */
@@ -532,6 +609,7 @@ static struct receivers *receivers_get(struct broker *b, struct shard *s) {
         map_init(&all->queues, queue_compare);
         map_init(&all->by_member, member_compare);
         list_init(&all->active);
+        list_init(&all->rests);
         all->timer = (struct io_timer){ .on_timer = receivers_on_timer, .userdata = all };
         return s->receivers = all;
 }
@@ -556,6 +634,7 @@ void receivers_add(struct request *r,
         guess_correct(r->broker, s, q->join, &s->receivers->guess_budget);
         u->n_receives++;
         list_init(&v->link);
+        list_init(&v->in_taking);
         v->timer = (struct io_timer){ .on_timer = receive_on_timer, .userdata = v };
         v->request = r;
         v->message = q;
@@ -641,6 +720,8 @@ void receivers_free(struct shard *s) {
                 assert(u->n_receives == 0);
                 queue_free(u);
         }
+        LIST_FOREACH(&all->rests, x, struct rest, link)
+                rest_free(all, x);
         io_timer_cancel(s->io, &all->timer);
         s->receivers = mem_free(all);
 }
@@ -680,14 +761,23 @@ size_t receivers_count(const struct shard *s, const struct group *g) {
 
 int receivers_visit(const struct shard *s,
                     const struct group *g,
-                    int (*visit)(const Drmq__Proto__GroupJoinRequest *q, void *userdata),
+                    int (*visit)(const struct receiver *v, void *userdata),
                     void *userdata) {
-        for (struct queue *u = NULL; (u = next_queue(s, g, u));)
-                LIST_FOREACH(&u->waiting, v, struct receive, link) {
-                        const int r = visit(v->message->join, userdata);
+        int r = 0;
 
-                        if (r != 0)
-                                return r;
-                }
-        return 0;
+        for (struct queue *u = NULL; (u = next_queue(s, g, u));) {
+                LIST_FOREACH(&u->waiting, v, struct receive, link)
+                        r = r ?: visit((const struct receiver[]){ receiver_of(v) }, userdata);
+                LIST_FOREACH(&u->taking, v, struct receive, in_taking)
+                        r = r ?: visit((const struct receiver[]){ receiver_of(v) }, userdata);
+        }
+        if (!s->receivers || !group_is_paused(g))
+                return r;
+
+        const uint64_t topic_id = topic_id_of(s->receivers->broker, g->partition->id);
+
+        LIST_FOREACH(&s->receivers->rests, x, struct rest, link)
+                if (r == 0 && x->end_usec > io_now(s->io) && rest_is_of(x, topic_id, g->name))
+                        r = visit(&x->receiver, userdata);
+        return r;
 }

@@ -34,10 +34,21 @@ void receivers_stop(struct shard *s);
 /* Call it after coordinator_free(). */
 void receivers_free(struct shard *s);
 
-/* Returns the number of receives for the group. They are not members in the state, but reports count them as such. */
+struct receiver {
+        const char *name;
+        uint64_t member;
+        uint32_t window;
+        enum {
+                RECEIVER_WAITING,
+                RECEIVER_TAKING,  /* its operation is in flight */
+                RECEIVER_RESTING, /* it has just been told of a pause, and is about to ask again */
+        } state;
+};
+
+/* Returns the number of receives for the group. They are not members in the state. */
 size_t receivers_count(const struct shard *s, const struct group *g);
-/* Visits those that wait, until @visit returns other than 0, which this returns. */
+/* Visits the group's receivers until @visit returns other than 0, which this returns. */
 int receivers_visit(const struct shard *s,
                     const struct group *g,
-                    int (*visit)(const Drmq__Proto__GroupJoinRequest *q, void *userdata),
+                    int (*visit)(const struct receiver *v, void *userdata),
                     void *userdata);

@@ -22,7 +22,9 @@ struct job_report {
         bool is_too_large; /* the job is done, but the value is not its result */
         uint32_t exit_status;
         uint32_t attempt; /* this and the rest are as in ResultGetResponse */
-        uint32_t n_snoozes;
+        uint32_t n_snoozes, n_retries;
+        bool is_letter_deleted;
+        uint64_t stored_ms;
         const char *status, *last_error;
         uint64_t n_unfinished;
         /* If the query names a group: the offsets of some other jobs of the partition that have had a result. */
@@ -97,6 +99,7 @@ int operation_confirm_start(drmq_client *c,
 struct nack {
         bool is_rejected, is_snoozed, is_declined,
                 disables_breaker; /* the last two are as in GroupSettleRequest */
+        bool is_exhausted;        /* likewise */
         uint64_t delay_usec;
         const char *reason;
         const struct run_report *runs;

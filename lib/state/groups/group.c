@@ -583,22 +583,9 @@ static void group_free(struct groups *gs, struct group *g) {
         mem_free(g);
 }
 
-int group_new(
-        struct groups *gs, struct partition *p, const char *name, uint64_t id, struct group **ret) {
-        struct name_key key = { .partition_id = p->id, .name = name };
-        struct group *g = new0(struct group, 1);
-
-        if (!g)
-                return -ENOMEM;
-        g->name = mem_strdup(name);
-        if (!g->name) {
-                mem_free(g);
-                return -ENOMEM;
-        }
-
-        g->groups = gs;
-        g->partition = p;
-        g->id = id;
+static void
+group_init(struct group *g, struct groups *gs, struct partition *p, char *name, uint64_t id) {
+        *g = (struct group){ .groups = gs, .partition = p, .name = name, .id = id };
         g->settings = (struct group_settings){
                 .lease_ms = GROUP_LEASE_MS_DEFAULT,
                 .tries = GROUP_TRIES_DEFAULT,
@@ -626,6 +613,27 @@ int group_new(
         list_init(&g->timed);
         list_init(&g->stalled);
         g->used_ms = gs->entry_ms;
+}
+
+void group_init_unjoined(struct group *g, struct groups *gs, struct partition *p, const char *name) {
+        group_init(g, gs, p, (char *) name, /* id= */ 0);
+        g->first_offset = g->next_offset = p->first_offset;
+}
+
+int group_new(
+        struct groups *gs, struct partition *p, const char *name, uint64_t id, struct group **ret) {
+        struct name_key key = { .partition_id = p->id, .name = name };
+        struct group *g = new0(struct group, 1);
+
+        if (!g)
+                return -ENOMEM;
+        g->name = mem_strdup(name);
+        if (!g->name) {
+                mem_free(g);
+                return -ENOMEM;
+        }
+
+        group_init(g, gs, p, g->name, id);
         if (map_insert(&gs->by_name, &key, &g->by_name, NULL) < 0 ||
             map_insert(&gs->by_id, &id, &g->by_id, NULL) < 0) {
                 if (map_find(&gs->by_name, &key) == &g->by_name)

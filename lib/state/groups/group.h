@@ -148,6 +148,7 @@ enum group_op {
         GROUP_OP_STALL = 111,       /* state/groups/leases/stalls.h */
         GROUP_OP_FAIR_LIMITS = 117, /* these two: state/groups/settings/group-limits.h */
         GROUP_OP_BIND = 118,
+        GROUP_OP_REPEATS = 213, /* state/groups/leases/attempts.h */
 };
 
 /* These are set only by operations that need feature level 8. */
@@ -418,6 +419,9 @@ struct group *groups_find(const struct groups *gs, uint64_t partition_id, const 
 /* These iterate over the groups of a partition, by name, and return NULL at the end. */
 struct group *groups_first_of(const struct groups *gs, const struct partition *p);
 struct group *group_next_of(const struct group *g);
+/* Makes @g the group that a first worker would create on @p, for reports. It has the id 0, borrows @name, is no part of
+ * @gs, and needs no cleanup. */
+void group_init_unjoined(struct group *g, struct groups *gs, struct partition *p, const char *name);
 struct group *groups_find_id(const struct groups *gs, uint64_t id);
 struct member *group_find_member(const struct group *g, uint64_t id);
 /* The lease, or what waits, that has @offset in its range; NULL: none. */

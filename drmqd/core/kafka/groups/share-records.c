@@ -4,6 +4,7 @@
 
 #include "drmqd/core/kafka/groups/share-call.h"
 #include "drmqd/core/node/route.h"
+#include "state/groups/leases/attempts.h"
 
 /* A response with an error waits this long for the other partitions. Clients retry without a pause. */
 #define ERROR_WAIT_USEC (100 * USEC_PER_MSEC)
@@ -287,16 +288,38 @@ static int batch_compare(const void *a, const void *b) {
                    be64_load(((const struct slice *) b)->data));
 }
 
+/* Returns the member's lease at @offset if it is still that of the delivery, or NULL. */
+static struct lease *lease_of(const struct share_call *q,
+                              const struct share_partition *p,
+                              const Drmq__Proto__GroupDelivery *d,
+                              uint64_t offset) {
+        const struct member *m =
+                p->shard ? share_find_member(&q->conn->session, p->shard, p->id) : NULL;
+        struct lease *l = m ? group_lease(m->group, offset) : NULL;
+
+        return l && l->member == m && l->delivery == d->delivery ? l : nullptr;
+}
+
+/* After a restart or on a new connection, a member gets its leases again. Unlike libdrmq, a Kafka client does not discard them. */
+static void count_repeats(const struct share_call *q,
+                          const struct share_partition *p,
+                          const Drmq__Proto__GroupDelivery *d,
+                          uint64_t n) {
+        const struct lease *l = n > 0 ? lease_of(q, p, d, d->first_offset) : nullptr;
+
+        if (l && l->is_inherited && shard_is_writable(p->shard) &&
+            broker_metadata_state(q->conn->conn->broker)->cluster.feature_level >= FEATURE_LEVEL_REPEATS)
+                group_write_repeats(coordinator_write(p->shard->coordinator), l->member->group->id, n);
+}
+
 /* Marks a delivery as not sent from @offset on. The next fetch takes it, or it is recalled. */
 static void withhold(const struct share_call *q,
                      const struct share_partition *p,
                      const Drmq__Proto__GroupDelivery *d,
                      uint64_t offset) {
-        const struct member *m =
-                p->shard ? share_find_member(&q->conn->session, p->shard, p->id) : NULL;
-        struct lease *l = m ? group_lease(m->group, offset) : NULL;
+        struct lease *l = lease_of(q, p, d, offset);
 
-        if (l && l->member == m && l->delivery == d->delivery) {
+        if (l) {
                 const bool was_inherited = l->is_inherited;
 
                 lease_send_again(l, offset);
@@ -332,6 +355,7 @@ static void acquire(const struct share_call *q,
                                 .last = (int64_t) (d->first_offset + n_taken - 1),
                                 .delivery = (int16_t) MIN(d->delivery, (uint32_t) INT16_MAX),
                         };
+                count_repeats(q, p, d, n_taken);
                 if (d->first_offset + n_taken <= d->last_offset)
                         withhold(q, p, d, d->first_offset + n_taken);
                 room->n_records -= n_taken;

@@ -12,7 +12,7 @@
 /* Without a note of the group's request, the connections that have fetched within this time count. */
 #define RECENT_USEC (30 * USEC_PER_SEC)
 #define READER_IS_GROUP (UINT64_C(1) << 63)
-/* Added to a group's reader for starts_estimate(): its offset is final, or fetches still lower it. */
+/* Added to a group's reader for starts_of_uncommitted(): its offset is final, or fetches still lower it. */
 #define READER_ESTIMATED (UINT64_C(1) << 32)
 #define READER_WATCHED (UINT64_C(1) << 33)
 
@@ -108,8 +108,9 @@ static uint64_t watch(struct broker *b, uint64_t partition_id, const char *group
         return UINT64_MAX;
 }
 
-uint64_t starts_estimate(struct broker *b, const struct partition *p, const char *group) {
-        const uint64_t offset = watch(b, p->id, group);
+uint64_t
+starts_of_uncommitted(struct broker *b, const struct partition *p, const char *group, bool is_kafka) {
+        const uint64_t offset = is_kafka ? watch(b, p->id, group) : 0;
 
         return offset > p->next_offset ? p->first_offset : MAX(offset, p->first_offset);
 }

@@ -17,6 +17,7 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/declared.h"
+#include "drmqd/core/service/groups/workers.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/topic-policy.h"
@@ -33,6 +34,10 @@
 #define LOOKED_AT_MAX 65536u
 #define LEASES_PER_GROUP_MAX 1024u
 #define CHANGE_PARTITIONS_MAX 65536u
+/* This many keys of workers count as a row. */
+constexpr size_t KEYS_PER_ROW = 8;
+/* The cursor of the awaited groups is this plus a partition id, so it is above all ids of groups. */
+constexpr uint64_t AWAITED_CURSOR = UINT64_C(1) << 63;
 
 /* ---- Status ---- */
 
@@ -40,6 +45,8 @@ struct group_row {
         Drmq__Proto__GroupStatus status;
         Drmq__Proto__GroupSettings settings;
         size_t first_member; /* in listing.members */
+        struct worker_set workers;
+        char *awaited_name;
 };
 
 struct listing {
@@ -57,9 +64,14 @@ struct listing {
         void **pointers; /* to these */
         Drmq__Proto__GroupLease *leases, **lease_pointers;
         size_t n_leases, n_leases_allocated;
+        size_t n_keys, last_with_keys; /* the second is an index of rows */
 };
 
 static void listing_done(struct listing *l) {
+        for (size_t i = 0; i < l->n_rows; i++) {
+                worker_set_done(&l->rows[i].workers);
+                mem_free(l->rows[i].awaited_name);
+        }
         mem_free(l->rows);
         mem_free(l->members);
         mem_free(l->positions);
@@ -69,7 +81,7 @@ static void listing_done(struct listing *l) {
 }
 
 static bool listing_is_full(const struct listing *l) {
-        return l->n_rows + l->n_members + l->n_leases >= ROWS_MAX;
+        return l->n_rows + l->n_members + l->n_leases + l->n_keys / KEYS_PER_ROW >= ROWS_MAX;
 }
 
 static int listing_add_member(struct listing *l, const struct member *m) {
@@ -96,7 +108,7 @@ static int listing_add_member(struct listing *l, const struct member *m) {
 }
 
 /* Receivers are listed after the members, as far as their page has room. */
-static int listing_add_receiver(const Drmq__Proto__GroupJoinRequest *q, void *userdata) {
+static int listing_add_receiver(const struct receiver *q, void *userdata) {
         struct listing *l = userdata;
         Drmq__Proto__GroupMember *row;
 
@@ -107,9 +119,34 @@ static int listing_add_receiver(const Drmq__Proto__GroupJoinRequest *q, void *us
         row = l->members + l->n_members++;
         drmq__proto__group_member__init(row);
         row->member = q->member;
-        row->name = q->name;
+        row->name = (char *) q->name;
         row->window = q->window;
         row->is_connected = true;
+        return 0;
+}
+
+static bool is_same_queue(const struct listing *l, const struct group_row *a, const struct group_row *b) {
+        const struct state *metadata = broker_metadata_state(l->broker);
+        const struct topic_partition *x = state_topic_partition(metadata, a->status.partition_id);
+        const struct topic_partition *y = state_topic_partition(metadata, b->status.partition_id);
+
+        return x && y && x->topic == y->topic && streq(a->status.group, b->status.group);
+}
+
+static int listing_add_workers(struct listing *l, struct group_row *row, const struct group *g) {
+        const struct group_row *last = l->rows + l->last_with_keys;
+        struct worker_set *set = &row->workers;
+
+        if (workers_find(l->shard, g, set) < 0)
+                return -ENOMEM;
+        l->n_keys += set->n; /* also if they are omitted, to limit the work */
+        if (set->n == 0 ||
+            (last != row && last->workers.n == set->n && is_same_queue(l, last, row) &&
+             memcmp(last->workers.keys, set->keys, set->n * sizeof(*set->keys)) == 0))
+                return 0;
+        l->last_with_keys = (size_t) (row - l->rows);
+        row->status.worker = set->keys;
+        row->status.n_worker = set->n;
         return 0;
 }
 
@@ -121,7 +158,7 @@ static int listing_add_group(struct listing *l, struct group *g) {
         if (!grow(l->rows, l->n_rows_allocated, l->n_rows + 1))
                 return -ENOMEM;
         row = l->rows + l->n_rows++;
-        row->first_member = l->n_members;
+        *row = (struct group_row){ .first_member = l->n_members };
         drmq__proto__group_settings__init(&row->settings);
         row->settings.lease_ms = g->settings.lease_ms;
         row->settings.tries = g->settings.tries;
@@ -172,7 +209,7 @@ static int listing_add_group(struct listing *l, struct group *g) {
         row->status.n_expired = g->n_expired;
         row->status.n_lost = g->n_lost;
         row->status.n_members = g->members.n_nodes + receivers_count(l->shard, g);
-        return 0;
+        return l->query->workers ? listing_add_workers(l, row, g) : 0;
 }
 
 /* A group and its members from @from_member on. Return: 0; 1 there are more, from *ret_next on; -ENOMEM. */
@@ -273,6 +310,50 @@ static int listing_gather(struct listing *l,
         return 0;
 }
 
+/* Adds the partitions that await their workers (groups/awaited.h). Return: 0; -ENOMEM. */
+static int listing_gather_awaited(struct listing *l, Drmq__Proto__GroupsResponse *answer) {
+        const Drmq__Proto__GroupsRequest *q = l->query;
+        const uint64_t from = q->from_group_id - MIN(q->from_group_id, AWAITED_CURSOR);
+        struct map_node *n = map_find_ge(&l->shard->state->partitions, &from);
+
+        for (size_t i = 0; n; i++, n = map_next(n)) {
+                struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+                struct group_row *row;
+                struct awaiting a;
+                struct group g;
+
+                if (i == LOOKED_AT_MAX || listing_is_full(l)) {
+                        answer->next_group_id = AWAITED_CURSOR + p->id;
+                        return 0;
+                }
+                if (!awaited_group(l->broker, l->shard, p, &a, &g) ||
+                    (q->group[0] && !streq(q->group, a.name)) ||
+                    (q->partition_id != 0 && q->partition_id != p->id))
+                        continue;
+                if (listing_add_group(l, &g) < 0)
+                        return -ENOMEM;
+                row = l->rows + l->n_rows - 1;
+                row->status.group = row->awaited_name = mem_strdup(a.name);
+                if (!row->awaited_name)
+                        return -ENOMEM;
+                row->status.is_assumed = a.is_assumed;
+                if (pauses_cover_awaited(broker_metadata_state(l->broker), &a))
+                        g.pause = GROUP_PAUSED;
+                row->status.is_paused = group_is_paused(&g);
+                row->status.why_paused = (char *) group_why_paused(&g);
+        }
+        return 0;
+}
+
+static int listing_gather_groups(struct listing *l, Drmq__Proto__GroupsResponse *answer) {
+        const int r = listing_gather(l, l->query, answer);
+
+        answer->has_workers = l->query->workers;
+        return r < 0 || !l->query->awaited || answer->next_group_id != 0
+                       ? r
+                       : listing_gather_awaited(l, answer);
+}
+
 static int listing_point(struct listing *l, Drmq__Proto__GroupsResponse *answer) {
         void **members;
 
@@ -358,8 +439,7 @@ static void listing_add_uncommitted(const char *group,
                         ? listing_add_position(l,
                                                group,
                                                p->id,
-                                               is_kafka ? starts_estimate(l->broker, p, group)
-                                                        : p->first_offset)
+                                               starts_of_uncommitted(l->broker, p, group, is_kafka))
                         : NULL;
 
         if (row)
@@ -450,7 +530,7 @@ static void list_groups(struct request *r, bool may_wait) {
         l.ages = q->ages && l.shard->coordinator ? coordinator_ages(l.shard->coordinator) : NULL;
         answer.has_ages = q->ages;
         if (q->positions ? listing_gather_positions(&l, r, &answer) < 0
-                         : listing_gather(&l, q, &answer) < 0 || listing_point(&l, &answer) < 0)
+                         : listing_gather_groups(&l, &answer) < 0 || listing_point(&l, &answer) < 0)
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
         else if (!may_wait || !await_ages(r, l.ages))
                 request_answer(r, &answer, NULL, 0, NULL, 0);

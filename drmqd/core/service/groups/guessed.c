@@ -5,6 +5,7 @@
 
 #include "base/alloc.h"
 #include "drmqd/core/conn/node-call.h"
+#include "drmqd/core/groups/awaited.h"
 #include "drmqd/core/node/route.h"
 #include "state/topics/mirrors.h"
 #include "state/topics/topic-configs.h"
@@ -12,16 +13,10 @@
 #define CORRECTIONS_PER_SEC 32u
 #define CALL_USEC (5 * USEC_PER_SEC)
 
-/* A declaration takes precedence, also if a client has written both lines. */
-static bool guess_of(const struct topic *t, char ret[static TOPIC_NAME_MAX + 1]) {
-        return queue_config_string(t->policy.configs, GUESSED_GROUP, ret, TOPIC_NAME_MAX + 1) &&
-               !config_text_find(t->policy.configs, DECLARED_GROUP);
-}
-
 bool topic_guesses(const struct topic *t, const char *group) {
         char name[TOPIC_NAME_MAX + 1];
 
-        return guess_of(t, name) && streq(name, group);
+        return topic_guessed_group(t, name) && streq(name, group);
 }
 
 bool guess_is_awaited(const struct broker *b,
@@ -32,7 +27,7 @@ bool guess_is_awaited(const struct broker *b,
                 state_topic_partition(broker_metadata_state(b), partition_id);
         uint64_t offset;
 
-        return tp && guess_of(tp->topic, ret) &&
+        return tp && topic_guessed_group(tp->topic, ret) &&
                !groups_find(&s->state->groups, partition_id, ret) &&
                !state_position(s->state, ret, partition_id, &offset);
 }

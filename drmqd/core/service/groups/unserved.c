@@ -4,10 +4,10 @@
 #include "base/alloc.h"
 #include "base/companions.h"
 #include "base/messages.h"
+#include "drmqd/core/groups/awaited.h"
 #include "drmqd/core/groups/idle.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
-#include "drmqd/core/service/groups/guessed.h"
 #include "drmqd/core/service/jobs/job-count.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/shard/lag.h"
@@ -138,18 +138,6 @@ static unsigned visit(const struct group_item *item, void *userdata) {
         return group_item_cost(item, p);
 }
 
-/* Other groups than a guessed one are mere readers. */
-static bool has_workers(const struct unserved *x, const struct partition *p) {
-        const struct state *s = x->shard->state;
-        const struct map_node *n = state_position_from(s, p->id, "");
-        char guess[TOPIC_NAME_MAX + 1];
-
-        if (guess_is_awaited(x->broker, x->shard, p->id, guess))
-                return false;
-        return groups_first_of(&s->groups, p) ||
-               (n && CONTAINER_OF(n, struct position, by_key)->partition_id == p->id);
-}
-
 /* Like group_walk(), for the queues that no worker has ever joined. */
 static bool walk_partitions(struct unserved *x, int64_t *budget) {
         const struct state *s = x->shard->state;
@@ -158,15 +146,15 @@ static bool walk_partitions(struct unserved *x, int64_t *budget) {
              n = map_next(n)) {
                 const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
                 const struct group_item item = { .name = "", .partition_id = p->id };
-                const struct topic_partition *tp =
-                        is_queue(p) && !has_workers(x, p) ? place_of(x, p) : NULL;
+                struct awaiting awaited;
 
                 if (*budget <= 0)
                         return false;
                 *budget -= group_item_cost(&item, p);
                 x->partition_id = p->id + 1;
-                if (tp && job_count_unclaimed(x->shard, p, UINT64_MAX, /* only_due= */ true) > 0)
-                        note(x, &item, tp, 2 * x->grace_usec);
+                if (awaited_find(x->broker, x->shard, p, &awaited) &&
+                    job_count_unclaimed(x->shard, p, UINT64_MAX, /* only_due= */ true) > 0)
+                        note(x, &item, awaited.place, 2 * x->grace_usec);
         }
         return true;
 }

@@ -12,6 +12,8 @@
 /* I2. The owners of users have 33 bits. */
 constexpr uint64_t END_OWNER = KEY_OWNER_REQUESTS | UINT64_C(1) << 39;
 constexpr int64_t END_CANCELLED = 0;
+/* A cancellation that frees no id. */
+constexpr int64_t END_ONLY_REPORTED = INT64_MAX;
 
 bool abandoned_ids_are_enabled(const struct broker *b) {
         return broker_metadata_state(b)->cluster.feature_level >= FEATURE_LEVEL_ABANDONED_IDS;
@@ -42,7 +44,9 @@ static void end_write(struct byte_writer *w,
         _cleanup_(mem_freep) struct key *k = nullptr;
 
         if (!tp || !abandoned_ids_are_enabled(b) ||
-            (end_ms != END_CANCELLED && !partition_is_queue(s, tp)))
+            (end_ms != END_CANCELLED && !partition_is_queue(s, tp)) ||
+            (end_ms == END_ONLY_REPORTED &&
+             tp->topic->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED))
                 return;
         k = mem_alloc0(sizeof(*k) + sizeof(k->results[0]));
         if (!k) {
@@ -72,7 +76,7 @@ void job_end_write_expiry(struct byte_writer *w,
                           uint64_t partition_id,
                           uint64_t offset,
                           int64_t expires_at_ms) {
-        if (expires_at_ms > 0)
+        if (expires_at_ms > 0 && expires_at_ms < END_ONLY_REPORTED)
                 end_write(w, b, s, partition_id, offset, expires_at_ms);
 }
 
@@ -82,13 +86,36 @@ void job_end_write_cancel(struct byte_writer *w,
                           uint64_t partition_id,
                           uint64_t offset) {
         const struct job_record *r = job_record_at(&s->state->groups.ids, partition_id, offset);
+        bool frees_id = r && r->key.hash != 0;
 
         /* A worker that has only fetched the job may still release it. */
         for (const struct job_run *run = r ? r->runs : nullptr; run; run = run->next)
-                if (run->attempt > (run->outcome == JOB_RUN_STARTED))
-                        return;
-        if (r && r->key.hash != 0)
-                end_write(w, b, s, partition_id, offset, END_CANCELLED);
+                frees_id &= run->attempt <= (run->outcome == JOB_RUN_STARTED);
+        end_write(w, b, s, partition_id, offset, frees_id ? END_CANCELLED : END_ONLY_REPORTED);
+}
+
+static const struct key *
+end_find(const struct shard *s, const struct topic_partition *tp, uint64_t offset) {
+        const struct key_hash hash = end_hash(tp, offset);
+
+        return keys_find(&s->state->keys, &hash, s->state->time_ms);
+}
+
+bool job_end_is_cancel(const struct shard *s, const struct topic_partition *tp, uint64_t offset) {
+        const struct key *end = end_find(s, tp, offset);
+
+        return end && (end->fingerprint == END_CANCELLED || end->fingerprint == END_ONLY_REPORTED);
+}
+
+bool job_end_is_expiry(const struct shard *s, const struct topic_partition *tp, uint64_t offset) {
+        const struct job_record *r = job_record_at(&s->state->groups.ids, tp->id, offset);
+        const struct key *end = r ? end_find(s, tp, offset) : nullptr;
+
+        for (const struct job_run *run = r ? r->runs : nullptr; run; run = run->next)
+                if (run->outcome == JOB_RUN_DONE || run->outcome == JOB_RUN_DEAD)
+                        return false;
+        return end && end->fingerprint != END_CANCELLED &&
+               (int64_t) end->fingerprint <= shard_now_ms(s);
 }
 
 /* Ordered groups and standalone consumers record no attempts, and also receive cancelled jobs. */
@@ -103,8 +130,7 @@ bool job_is_abandoned(const struct shard *s, const struct topic_partition *tp, u
         const struct partition *p = state_partition(s->state, tp->id);
         const struct job_record *r = job_record_at(&gs->ids, tp->id, offset);
         struct group *g = p ? job_deciding_group(s, tp->id, /* group= */ 0) : nullptr;
-        const struct key_hash hash = end_hash(tp, offset);
-        const struct key *end = keys_find(&s->state->keys, &hash, s->state->time_ms);
+        const struct key *end = end_find(s, tp, offset);
         const int64_t now_ms = shard_now_ms(s);
 
         if (!p || !partition_is_queue(s, tp) || (!g && has_other_reader(s->state, tp->id)))

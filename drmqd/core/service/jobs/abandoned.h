@@ -8,6 +8,7 @@
  * A queue soon deletes such a job, together with its mark of cancellation and its expiry. The leader therefore logs
  * an *end*: a key (state/topics/keys.h) whose hash is derived from the job's position, and whose fingerprint is the
  * time from which the job cannot start. Checkpoints, splits, backups and mirrors carry it like any other key.
+ * A queue also logs an end for every other cancellation, so that the job is still reported as cancelled after a restart.
  *
  *  I1  A job counts as abandoned only on evidence. If its end has been evicted, its id stays taken.
  *  I2  Ends have an owner of their own among the keys of requests, so they evict no id.
@@ -32,12 +33,16 @@ void job_end_write_expiry(struct byte_writer *w,
                           uint64_t partition_id,
                           uint64_t offset,
                           int64_t expires_at_ms);
-/* Writes the end of a job that the same entry cancels, if it has an id and has had no attempt. */
+/* Writes the end of a job that the same entry cancels. */
 void job_end_write_cancel(struct byte_writer *w,
                           const struct broker *b,
                           const struct shard *s,
                           uint64_t partition_id,
                           uint64_t offset);
+
+/* These two say what its end tells of a job whose message is deleted. A job that was running may have finished anyway. */
+bool job_end_is_cancel(const struct shard *s, const struct topic_partition *tp, uint64_t offset);
+bool job_end_is_expiry(const struct shard *s, const struct topic_partition *tp, uint64_t offset);
 
 /* For these two, @offset is the job's first. */
 bool job_was_replaced(const struct shard *s, uint64_t partition_id, uint64_t offset);

@@ -93,6 +93,37 @@ static void find_successors(const struct shard *s,
         }
 }
 
+/* Counts the jobs whose dead letters were retried, and that had not ended by q->retried_ms. */
+static void count_retries(const struct shard *s,
+                          struct group *g,
+                          const Drmq__Proto__JobFindRequest *q,
+                          Drmq__Proto__JobCount *count) {
+        const struct job_table *t = job_table_find(&s->state->groups.ids, g->partition->id);
+        unsigned n_steps = 0;
+        uint64_t last;
+
+        for (const struct job_record *r = job_record_from(t, q->offset);
+             r && r->offset < q->count_end;
+             r = job_record_from(t, r->offset + 1)) {
+                const struct job_run *run = r->runs;
+
+                if (n_steps++ == 8 * STEPS_MAX) {
+                        count->next_offset = r->offset;
+                        return;
+                }
+                while (run && !streq(run->group, g->name))
+                        run = run->next;
+                if (!run || run->n_retries == 0)
+                        continue;
+                if (is_unfinished(job_why(g, run->last, shard_expiry_ms(s), &last)))
+                        count->n_retries_pending++;
+                else if (run->changed_ms > q->retried_ms && run->outcome == JOB_RUN_DONE)
+                        count->n_retries_done++;
+                else if (run->changed_ms > q->retried_ms)
+                        count->n_retries_failed++;
+        }
+}
+
 /* Without a lease group, jobs are not lost if a consumer has committed them, or if a queue deletes a replaced one. */
 static uint64_t find_read_offset(const struct state *state, const struct partition *p) {
         const uint64_t *policy = p->policy.policy.values;
@@ -165,7 +196,9 @@ void job_count_respond(struct request *r, struct shard *s, const Drmq__Proto__Jo
                              q->group);
                 return;
         }
-        if (g) {
+        if (g && q->retried_ms > 0)
+                count_retries(s, g, q, &count);
+        else if (g) {
                 count.n_unfinished = count_unfinished(s, g, q->count_end, &totals.n_expired_ahead);
                 count.n_dead = g->n_dead;
                 count.is_paused = g->pause != GROUP_RUNS;

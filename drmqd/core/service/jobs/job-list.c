@@ -4,6 +4,7 @@
 #include "base/alloc.h"
 #include "batch/task-name.h"
 #include "drmqd/core/conn/filter.h"
+#include "drmqd/core/groups/awaited.h"
 #include "drmqd/core/groups/letter.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/mirrored.h"
@@ -116,7 +117,7 @@ static bool describe(struct job_call *call, struct group *g, struct job_item *it
         failure = failures_find(g, item->offset);
         if (failure) {
                 row->has_status = failure->kind == FAILURE_EXIT;
-                row->exit_status = failure->exit_status;
+                row->exit_status = row->has_status ? failure->exit_status : 0;
                 row->text = (ProtobufCBinaryData){ failure->n_text, (uint8_t *) failure->text };
         }
         return true;
@@ -158,11 +159,25 @@ static void hide_contents(Drmq__Proto__Job *row) {
         row->exit_status = 0;
 }
 
+/* Returns the call's group, or @unjoined if the partition awaits that group, or NULL. */
+static struct group *find_group(struct job_call *call, struct group *unjoined) {
+        struct state *s = call->shard->state;
+        struct group *g = groups_find(&s->groups, call->partition_id, call->group);
+        struct partition *p = state_partition(s, call->partition_id);
+        struct awaiting a;
+
+        if (g || !awaited_find(call->request->broker, call->shard, p, &a) ||
+            !streq(a.name, call->group))
+                return g;
+        group_init_unjoined(unjoined, &s->groups, p, call->group);
+        return unjoined;
+}
+
 static void on_read(struct job_call *owned) {
         _cleanup_(job_call_freep) struct job_call *call = owned;
         _cleanup_(mem_freep) Drmq__Proto__Job **rows = new (Drmq__Proto__Job *, call->n_read + 1);
         Drmq__Proto__JobListResponse answer = DRMQ__PROTO__JOB_LIST_RESPONSE__INIT;
-        struct group *g = groups_find(&call->shard->state->groups, call->partition_id, call->group);
+        struct group unjoined, *g = find_group(call, &unjoined);
         const struct job_cursor next =
                 call->n_read < call->n_items ? call->items[call->n_read].position : call->next;
 
@@ -218,7 +233,7 @@ void handle_job_list(struct request *r) {
         _cleanup_(message_freep) void *message = NULL;
         const Drmq__Proto__JobListRequest *q;
         struct job_call *call;
-        struct group *g = NULL;
+        struct group unjoined, *g = NULL;
 
         if (!request_unpack(r, &drmq__proto__job_list_request__descriptor, &message))
                 return;
@@ -236,7 +251,7 @@ void handle_job_list(struct request *r) {
         if (!call)
                 return;
         if (!lists_dead(call)) {
-                g = job_call_group(call, q->partition_id, "Only its dead letters can be listed");
+                g = find_group(call, &unjoined) ?: job_call_group(call, q->partition_id, "Only its dead letters can be listed");
                 if (!g) {
                         job_call_free(call);
                         return;

@@ -18,6 +18,7 @@
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/conn/filter.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/jobs/abandoned.h"
 #include "drmqd/core/service/jobs/job-call.h"
 #include "drmqd/core/service/jobs/result-index.h"
 #include "drmqd/core/service/jobs/results.h"
@@ -62,6 +63,15 @@ static uint64_t job_number(uint32_t partition, uint64_t offset) {
         return offset * PARTITIONS_PER_TOPIC_MAX + partition;
 }
 
+static uint32_t count_retries(const struct job_call *call) {
+        const Drmq__Proto__ResultGetRequest *q = call->message;
+        const struct search *x = call->extra;
+        const struct job_run *run = job_run_find(
+                &call->shard->state->groups.ids, x->partition_id, x->offset, q->group[0] ? q->group : nullptr);
+
+        return run ? run->n_retries : 0;
+}
+
 /* Frees the call. @item is NULL if there is no message. */
 static void
 respond(struct job_call *call, Drmq__Proto__ResultState state, const struct job_item *item) {
@@ -82,6 +92,10 @@ respond(struct job_call *call, Drmq__Proto__ResultState state, const struct job_
                 answer.status = (char *) RESULT_STATUS_EXPIRED;
         answer.exit_status = item ? item->row.exit_status : 0;
         answer.attempt = item ? item->row.n_failures : 0;
+        answer.stored_ms = item ? (uint64_t) MAX(item->terms.append_ms, INT64_C(0)) : 0;
+        answer.is_letter_deleted = item && state == STATE(DEAD) &&
+                                   !dead_letter_is_left(call->shard->state, call->partition_id, item->offset);
+        answer.n_retries = count_retries(call);
         request_answer(call->request,
                        &answer,
                        x->neighbors,
@@ -149,6 +163,7 @@ static void respond_pending(struct job_call *call, struct group *g, uint64_t off
                 buf_unref(b);
         }
         answer.offset = offset;
+        answer.n_retries = count_retries(call);
         answer.attempt = 1 + (l ? l->n_failures : w ? waiting_n_failures(w) : 0);
         answer.n_snoozes = g ? snoozes_of(g, offset) : 0;
         if (g)
@@ -517,15 +532,19 @@ static int search_plan(struct job_call *call,
         const struct waiting *w = g ? group_waiting(g, offset) : NULL;
         const bool is_running =
                 g && is_wanted && (group_lease(g, offset) || (w && w->state == WAITING_DYING));
+        const struct topic_partition *tp = t->partitions[call->partition];
+        const bool is_deleted = partition_next_live(p, offset) != offset;
 
         x->topic_id = t->partitions[0]->id;
         x->default_group = by_default ? job_group_hash(by_default->name) : 0;
         x->is_expired =
                 (is_wanted && terms->expires_at_ms != 0 && terms->expires_at_ms <= now_ms) ||
-                partition_job_has_expired(p, offset, now_ms);
+                partition_job_has_expired(p, offset, now_ms) ||
+                (is_deleted && job_end_is_expiry(call->shard, tp, offset));
         if (is_running)
                 x->fallback = STATE(PENDING);
-        else if (job_was_cancelled(&call->shard->state->groups.jobs, p->id, offset))
+        else if (job_was_cancelled(&call->shard->state->groups.jobs, p->id, offset) ||
+                 (is_deleted && job_end_is_cancel(call->shard, tp, offset)))
                 x->fallback = STATE(CANCELLED);
         else
                 x->fallback =
@@ -552,7 +571,7 @@ static void search_begin(struct job_call *call, const struct job_terms *terms) {
                 state_topic(broker_metadata_state(call->request->broker), call->topic);
         const struct partition *p = state_partition(call->shard->state, call->partition_id);
         const uint64_t offset = ((const struct search *) call->extra)->offset;
-        const int r = t && p && offset < p->next_offset ? search_plan(call, t, p, terms) : -ERANGE;
+        const int r = t && call->partition < t->n_partitions && p && offset < p->next_offset ? search_plan(call, t, p, terms) : -ERANGE;
 
         if (r == -ERANGE)
                 request_fail(call->request,

@@ -15,6 +15,8 @@
 #define STEPS_MAX 1500u
 /* Limits the search among tasks that have no runs, which tries each name in each partition. */
 #define LOOKUPS_MAX 100000u
+/* Limits the work of numbering the retries, in records and chunks. */
+constexpr int64_t RETRY_STEPS_MAX = INT64_C(1) << 20;
 
 struct hit {
         struct run_record record;
@@ -236,7 +238,52 @@ static void search_jobs(struct query *x) {
         }
 }
 
+/* Returns the number of the job's deaths in one stream before this run. */
+static uint32_t count_deaths(const struct run_stream *t, const struct run_record *run, int64_t *budget) {
+        uint32_t n = 0;
+
+        for (const struct list *i = t->chunks.next; i != &t->chunks && --*budget > 0; i = i->next) {
+                const struct run_chunk *c = list_entry(i, struct run_chunk, link);
+                struct run_record r = {};
+                struct byte_reader b;
+
+                if (!(c->ends >> RUN_DEAD & 1) || !run_chunk_has_offset(c, run->first_offset))
+                        continue;
+                byte_reader_init(&b, c->data, c->size);
+                for (; run_chunk_next(c, &b, &r); --*budget)
+                        n += r.end == RUN_DEAD && r.first_offset == run->first_offset &&
+                             r.offset < run->offset;
+        }
+        return n;
+}
+
+/* The job's record knows the number of its last retry. Before each earlier one, the job has died once more. */
+static uint32_t count_retries(const struct query *x, const struct hit *hit, int64_t *budget) {
+        const struct run_key first = { .partition_id = hit->key.partition_id, .group = "" };
+        const struct groups *gs = &x->state->groups;
+        const struct job_run *run;
+        uint32_t n = 0;
+
+        if (hit->record.offset == hit->record.first_offset || !hit->key.group[0])
+                return 0;
+        run = job_run_find(&gs->ids, first.partition_id, hit->record.offset, hit->key.group);
+        if (run && run->last == hit->record.offset)
+                return run->n_retries;
+        for (const struct map_node *i = map_find_ge(&gs->history.series, &first); i && --*budget > 0;
+             i = map_next(i)) {
+                const struct run_series *s = CONTAINER_OF(i, struct run_series, by_key);
+
+                if (s->key.partition_id != first.partition_id)
+                        break;
+                if (streq(s->key.group, hit->key.group))
+                        n += count_deaths(s->streams + RUNS_FAILED, &hit->record, budget);
+        }
+        return MAX(n, 1u);
+}
+
 static void fill_rows(struct query *x) {
+        int64_t budget = RETRY_STEPS_MAX;
+
         keep_best(x);
         for (size_t i = 0; i < x->n_hits; i++) {
                 const struct hit *hit = x->hits + i;
@@ -252,6 +299,7 @@ static void fill_rows(struct query *x) {
                 row->offset = r->offset;
                 row->first_offset = r->first_offset;
                 row->attempt = r->attempt;
+                row->n_retries = count_retries(x, hit, &budget);
                 row->outcome = r->end;
                 row->due_ms = r->due_ms;
                 row->started_ms = r->started_ms;

@@ -68,17 +68,17 @@ static uint64_t next_ready(struct job_search *search, uint64_t offset) {
         const struct waiting *w = group_waiting(g, offset);
         struct offsets *pending = pending_of(g);
 
-        if (w && w->state == WAITING_READY)
+        if (w && w->state == WAITING_READY && !(search->skips_retries && waiting_is_retry(w)))
                 return offset;
         if (pending)
                 next = offsets_next_gap(pending, next);
         if (group_next_ready(g, offset, &first, &last))
                 next = MIN(next, first);
         for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
-                if (group_first_retry(g, level))
+                if (!search->skips_retries && group_first_retry(g, level))
                         return scan_waiting(search, offset, next);
                 w = group_waiting_from(g, WAITING_READY, /* due_ms= */ 0, level, offset);
-                if (w && w->level == level)
+                if (w && w->level == level && !waiting_is_retry(w))
                         next = MIN(next, w->first);
         }
         return next;

@@ -2,6 +2,7 @@
 #include "state/groups/jobs/job-states.h"
 
 #include "base/bug.h"
+#include "state/groups/dispatch/retry-order.h"
 #include "state/groups/jobs/jobs-moved.h"
 #include "state/groups/leases/snoozes.h"
 #include "state/state.h"
@@ -111,6 +112,27 @@ struct job_counts group_count_jobs(struct group *g, uint64_t n_live, int64_t now
         c.n_unstable = take(&n_live, partition_count_live(p, NULL, ahead.end, UINT64_MAX, now_ms));
         c.n_ready = n_live;
         return c;
+}
+
+int64_t group_first_retry_ms(struct group *g, int64_t now_ms) {
+        constexpr unsigned EXPIRED_RUNS_MAX = 64;
+        int64_t due_ms = INT64_MAX;
+
+        for (unsigned level = 0; level < PRIORITY_LEVELS; level++) {
+                const struct waiting *w = group_first_retry(g, level);
+                uint64_t end;
+
+                for (unsigned i = 0; w && i < EXPIRED_RUNS_MAX &&
+                                     partition_live_run(g->partition, w->first, now_ms, &end) > w->last;
+                     i++) {
+                        const struct map_node *n = map_next(&w->in_state);
+
+                        w = n ? CONTAINER_OF(n, struct waiting, in_state) : nullptr;
+                }
+                if (waiting_is_retry(w))
+                        due_ms = MIN(due_ms, w->due_ms);
+        }
+        return due_ms;
 }
 
 /* ---- One job ---- */

@@ -21,6 +21,9 @@ static inline uint64_t job_counts_sum(const struct job_counts *c) {
 
 /* @n_live: the unfinished messages that still exist at @now_ms, as from partition_count_live(). */
 struct job_counts group_count_jobs(struct group *g, uint64_t n_live, int64_t now_ms);
+/* Returns when the oldest of the due retries and snoozes fell due, by the timer clock, or INT64_MAX. It skips those that have
+ * expired by @now_ms. */
+int64_t group_first_retry_ms(struct group *g, int64_t now_ms);
 /* Returns the state of an offset as drmq_group_why() names it. The offsets up to *@ret_last have that state too. */
 const char *job_why(struct group *g, uint64_t offset, int64_t now_ms, uint64_t *ret_last);
 

@@ -99,6 +99,7 @@ struct job_search {
         const struct partition *partition; /* NULL: it has never had a message */
         struct group *group;               /* unused for JOBS_DEAD */
         enum job_state wanted;
+        bool skips_retries; /* of JOBS_READY: leave out those that I1 of retry-order.h calls retries */
         struct job_cursor next;
         unsigned n_steps;
 };

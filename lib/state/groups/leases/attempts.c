@@ -106,6 +106,21 @@ void group_write_no_breaker(struct byte_writer *w, uint64_t group_id) {
         byte_writer_uleb(w, group_id);
 }
 
+void group_write_repeats(struct byte_writer *w, uint64_t group_id, uint64_t n) {
+        write_op(w, GROUP_OP_REPEATS);
+        byte_writer_uleb(w, group_id);
+        byte_writer_uleb(w, n);
+}
+
+int group_apply_repeats(struct state *s, struct operation *op) {
+        struct group *g = groups_find_id(&s->groups, op->group_id);
+
+        if (!g)
+                return GROUP_UNKNOWN;
+        g->n_redelivered += op->number;
+        return GROUP_DONE;
+}
+
 int group_apply_no_breaker(struct state *s, struct operation *op) {
         struct group *g = groups_find_id(&s->groups, op->group_id);
 

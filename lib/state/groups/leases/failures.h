@@ -35,6 +35,9 @@ enum failure_kind {
         FAILURE_REASON = 1, /* the reason of a nack, or the leader's own */
 };
 
+/* As the exit status of a FAILURE_REASON: the worker has rejected the job because its task has no attempt left. */
+constexpr uint32_t FAILURE_EXHAUSTED = 1;
+
 struct failure {
         enum failure_kind kind;
         uint32_t exit_status;
