@@ -550,16 +550,12 @@ static int run_jobs(struct http_request *q, drmq_client *c) {
         return change_for_group(q, c, drmq_jobs_run);
 }
 
-static int change_matching(struct http_request *q, drmq_client *c, bool deletes) {
+static int change_matching(struct http_request *q, drmq_client *c, bool deletes, bool is_dry) {
         _cleanup_(change_done) struct change x = { .results = json_array(), .has_filter = true };
         _cleanup_(selection_done) struct selection s = { .group = q->group, .topic = q->topic };
-        bool is_dry = false;
         int r;
 
-        if (json_object_get(q->json, "jobs"))
-                return http_fail(
-                        q, 400, "\"jobs\" cannot be combined with \"filter\" or \"dry_run\".");
-        if (http_json_bool(q, "dry_run", &is_dry) < 0 || letter_filter_parse(q, &s) < 0)
+        if (letter_filter_parse(q, &s) < 0)
                 return -EINVAL;
         if (deletes && !is_dry && !s.sweep.ranges)
                 return http_fail(
@@ -586,10 +582,24 @@ static int change_matching(struct http_request *q, drmq_client *c, bool deletes)
 }
 
 static int change_letters(struct http_request *q, drmq_client *c, bool deletes) {
-        if (http_query_allow(q, "") < 0 || http_json(q, "jobs filter dry_run") < 0)
+        bool is_dry = false, has_jobs, has_filter;
+
+        if (http_query_allow(q, "") < 0 || http_json(q, "jobs filter dry_run") < 0 ||
+            http_json_bool(q, "dry_run", &is_dry) < 0)
                 return -EINVAL;
-        if (json_object_get(q->json, "filter") || json_object_get(q->json, "dry_run"))
-                return change_matching(q, c, deletes);
+        has_jobs = http_json_field(q, "jobs");
+        has_filter = http_json_field(q, "filter");
+        if (has_jobs && (has_filter || is_dry))
+                return http_fail(
+                        q, 400, "\"jobs\" cannot be combined with \"filter\" or \"dry_run\".");
+        if (has_filter || is_dry)
+                return change_matching(q, c, deletes, is_dry);
+        /* Go writes an empty list of jobs as null, which must not select all letters. */
+        if (!has_jobs && json_object_size(q->json) > 0)
+                return http_fail(q,
+                                 400,
+                                 "The body has neither \"jobs\" nor a \"filter\".%s",
+                                 deletes ? "" : " To retry all dead letters, send {}.");
         return change_for_group(q, c, deletes ? drmq_jobs_delete_dead : drmq_jobs_retry_dead);
 }
 
@@ -609,10 +619,12 @@ static const struct route routes[] = {
         { "POST", "/consumer-groups/{group}/topics/{topic}/jobs/run", .work = run_jobs },
         { "POST",
           "/consumer-groups/{group}/topics/{topic}/dead-letters/retry",
-          .work = retry_letters },
+          .work = retry_letters,
+          .keeps_nulls = true },
         { "POST",
           "/consumer-groups/{group}/topics/{topic}/dead-letters/delete",
-          .work = delete_letters },
+          .work = delete_letters,
+          .keeps_nulls = true },
         {},
 };
 

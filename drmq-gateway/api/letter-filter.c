@@ -56,7 +56,7 @@ int letter_filter_parse(struct http_request *q, struct selection *s) {
 
         if (!json_is_object(filter))
                 return http_fail(q, 400, "\"filter\" must be an object.");
-        /* Null is rejected too, because a condition that is ignored would select too much. */
+        /* A condition that is null is rejected too, because ignoring it would select too much. */
         json_object_foreach(filter, name, v) {
                 int r;
 
@@ -71,7 +71,7 @@ int letter_filter_parse(struct http_request *q, struct selection *s) {
                 else if (streq(name, "until"))
                         r = parse_bound(q, name, v, &f->until_ms);
                 else if (streq(name, "ranges"))
-                        r = parse_ranges(q, v, &s->sweep);
+                        r = json_is_null(v) ? 0 : parse_ranges(q, v, &s->sweep);
                 else
                         r = http_fail(
                                 q,

@@ -280,7 +280,6 @@ static void on_received(void *userdata) {
         const bool awaits_topic =
                 r == -ENOENT && json_is_true(json_object_get(q->json, "wait_for_topic"));
         const int n = r == -ECANCELED || awaits_topic ? 0 : r; /* a pause or a stop cancels it */
-        const bool with_details = http_header(q, "Drmq-Job-Details");
         size_t n_charged = 0;
         struct writer w;
         int i;
@@ -309,8 +308,7 @@ static void on_received(void *userdata) {
 
                 writer_put_string(&w, i > 0 ? ",{" : "{");
                 message_put_fields(&w, m);
-                if (with_details)
-                        put_details(&w, m, operation_job_id(q->userdata, (size_t) i));
+                put_details(&w, m, operation_job_id(q->userdata, (size_t) i));
                 writer_put_string(&w, ",\"delivery\":");
                 writer_put_uint(&w, drmq_message_delivery(m));
                 if (attempt > 0) {
@@ -348,7 +346,7 @@ static void on_received(void *userdata) {
         put_notice(&w, ",\"paused\":", operation_why_paused(q->userdata));
         if (i > 0 && operation_is_limited(q->userdata, 0))
                 writer_put_string(&w, ",\"limited\":true");
-        if (i > 0 && with_details)
+        if (i > 0 && http_header(q, "Drmq-Job-Details"))
                 writer_put_string(&w, ",\"history\":true");
         put_warning(&w, q);
         writer_put_string(&w, "}\n");

@@ -68,7 +68,7 @@ static int list_users(struct http_request *q, drmq_client *c) {
 }
 
 static int read_role(struct http_request *q, enum drmq_role *role) {
-        const json_t *value = json_object_get(q->json, "role");
+        const json_t *value = http_json_field(q, "role");
         const int i = index_of(value, roles, ELEMENTSOF(roles));
 
         if (!value)
@@ -99,6 +99,8 @@ static int change_user(struct http_request *q, drmq_client *c) {
                       "requests_per_second connections") < 0 ||
             http_json_text(q, "password", &u.password) < 0 || read_role(q, &u.role) < 0)
                 return -EINVAL;
+        if (json_is_null(json_object_get(q->json, "role")))
+                (void) json_object_del(q->json, "role");
         if (json_object_size(q->json) == 0)
                 return http_fail(q, 400, "The body must name a password, a role or a quota.");
         u.sets_role = json_object_get(q->json, "role");

@@ -49,6 +49,7 @@ struct route {
         bool is_open;               /* credentials are ignored, and the request has no backend */
         bool works_without_brokers; /* it also runs if the brokers cannot verify the login */
         bool takes_aws_credentials; /* an access key, or see credential_from_aws() */
+        bool keeps_nulls;           /* see http_json() */
         /* Optional. Replies with an error in another format than application/problem+json. */
         void (*reply_problem)(struct http_request *q, unsigned status, const char *detail);
 };
@@ -150,10 +151,13 @@ int http_query_time(struct http_request *q, const char *name, int64_t *ms);
 int http_query_wait(struct http_request *q, usec_t max, usec_t *value);
 
 /* Parses the body as a JSON object into q->json, whatever its Content-Type. An empty body is {}.
- * Rejects fields that are not in @fields, a list separated by spaces; NULL allows any. */
+ * Rejects fields that are not in @fields, a list separated by spaces; NULL allows any. It then removes the
+ * fields that are null, except for PATCH, where null removes a setting, and for a route with keeps_nulls. */
 int http_json(struct http_request *q, const char *fields);
 /* Like http_json(), for a body with jobs or results. It is limited by --max-body and --max-memory instead. */
 int http_json_large(struct http_request *q, const char *fields);
+/* Returns a field of q->json, or NULL if it is absent or null. */
+json_t *http_json_field(const struct http_request *q, const char *name);
 /* Fields of q->json. They return 1 if the field is present, and 0 without changing *@value if it is
  * absent or null. */
 int http_json_uint(

@@ -212,6 +212,17 @@ static bool is_too_deep(const char *text, size_t n, size_t *n_values) {
         return depth > HTTP_JSON_DEPTH_MAX;
 }
 
+static void remove_nulls(json_t *object) {
+        const char *name;
+        json_t *value;
+        void *next;
+
+        json_object_foreach_safe(object, next, name, value) {
+                if (json_is_null(value))
+                        (void) json_object_del(object, name);
+        }
+}
+
 int http_json(struct http_request *q, const char *fields) {
         if (q->body_size > HTTP_JSON_BYTES_MAX)
                 return http_fail(q,
@@ -258,10 +269,12 @@ int http_json_large(struct http_request *q, const char *fields) {
                                          "Unknown field \"%.64s\". Known fields: %s.",
                                          json_object_iter_key(i),
                                          *fields ? fields : "none");
+        if (!streq(q->method, "PATCH") && !q->route->keeps_nulls)
+                remove_nulls(q->json);
         return 0;
 }
 
-static json_t *field(const struct http_request *q, const char *name) {
+json_t *http_json_field(const struct http_request *q, const char *name) {
         json_t *v = json_object_get(q->json, name);
 
         return json_is_null(v) ? NULL : v;
@@ -269,7 +282,7 @@ static json_t *field(const struct http_request *q, const char *name) {
 
 int http_json_uint(
         struct http_request *q, const char *name, uint64_t min, uint64_t max, uint64_t *value) {
-        json_t *v = field(q, name);
+        json_t *v = http_json_field(q, name);
         uint64_t n;
 
         if (!v)
@@ -281,7 +294,7 @@ int http_json_uint(
 }
 
 int http_json_string(struct http_request *q, const char *name, const char **value) {
-        json_t *v = field(q, name);
+        json_t *v = http_json_field(q, name);
 
         if (!v)
                 return 0;
@@ -301,7 +314,7 @@ int http_json_text(struct http_request *q, const char *name, const char **value)
 }
 
 int http_json_bool(struct http_request *q, const char *name, bool *value) {
-        json_t *v = field(q, name);
+        json_t *v = http_json_field(q, name);
 
         if (!v)
                 return 0;

@@ -204,7 +204,8 @@ static int read_bytes(struct json_message *m,
         return 0;
 }
 
-/* Reads the key or the value from one of its two fields. Changes nothing if both are absent. */
+/* Reads the key or the value from one of its two fields. Changes nothing if both are absent. In @base64, null
+ * counts as absent. */
 static int read_either(struct json_message *m,
                        const struct fields *f,
                        enum field plain,
@@ -212,9 +213,9 @@ static int read_either(struct json_message *m,
                        const void **ret,
                        size_t *ret_n) {
 
-        const enum field i = f->of[plain].p ? plain : base64;
+        const enum field i = is_set(f->of[base64]) ? base64 : plain;
 
-        if (f->of[plain].p && f->of[base64].p)
+        if (is_set(f->of[plain]) && is_set(f->of[base64]))
                 return reject(m,
                               "\"%s\" and \"%s\" cannot be used together",
                               field_names[plain],
