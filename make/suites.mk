@@ -84,6 +84,7 @@ check-crash: deps-more all $(planted_daemon) $(manager)
 .PHONY: check-gateway
 check-gateway: dashboard-checkers product deps-manual
 	@tests/lib/promtool.sh --fetch prometheus >/dev/null
+	@tests/gateway/generated/install.sh
 	$(call run_tests,$(sort $(wildcard tests/gateway/*.bats)))
 
 .PHONY: check-kafka deps-kafka

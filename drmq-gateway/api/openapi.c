@@ -85,6 +85,61 @@ static int add_setting(json_t *document, const char *name, const struct setting_
 }
 /* clang-format on */
 
+/* Generators drop the format of a schema that has several types, so each type gets a schema of its own. */
+static int split_types(json_t *schema) {
+        const json_t *types = json_object_get(schema, "type"), *type;
+        json_auto_t *alternatives = json_array();
+        size_t i, n_not_null = 0;
+
+        json_array_foreach(types, i, type) {
+                n_not_null += !streq(json_string_value(type), "null");
+                if (json_array_append_new(alternatives, json_pack("{sO}", "type", type)) < 0)
+                        return -ENOMEM;
+        }
+        if (n_not_null < 2)
+                return 0;
+        return json_object_del(schema, "type") | json_object_set(schema, "anyOf", alternatives);
+}
+
+static bool has_type(const json_t *schema, const char *name) {
+        const json_t *types = json_object_get(schema, "type");
+
+        for (size_t i = 0; i < json_array_size(types); i++)
+                if (streq(json_string_value(json_array_get(types, i)), name))
+                        return true;
+        return streq(json_string_value(types) ?: "", name);
+}
+
+/* Adds what generators of clients need. Without a format, they choose numbers of 32 bits, which hold no timestamp. Without
+ * additionalProperties, their clients reject a response with a field that a later release adds. The rules that the sources
+ * must follow themselves are in tests/lint/check-openapi.sh. */
+static int complete_schema(json_t *schema) {
+        int r = split_types(schema);
+
+        if (has_type(schema, "integer"))
+                r |= json_object_set_new(schema, "format", json_string("int64"));
+        if (has_type(schema, "number"))
+                r |= json_object_set_new(schema, "format", json_string("double"));
+        if ((json_object_get(schema, "properties") || json_object_get(schema, "allOf")) &&
+            !json_object_get(schema, "additionalProperties"))
+                r |= json_object_set_new(schema, "additionalProperties", json_true());
+        return r;
+}
+
+/* @has_field_names: the keys of @node are the names of fields, and not keywords. */
+static int complete_schemas(json_t *node, bool has_field_names) {
+        int r = has_field_names ? 0 : complete_schema(node);
+        const char *key;
+        json_t *child;
+
+        for (size_t i = 0; i < json_array_size(node); i++)
+                r |= complete_schemas(json_array_get(node, i), /* has_field_names= */ false);
+        json_object_foreach(node, key, child) {
+                r |= complete_schemas(child, !has_field_names && streq(key, "properties"));
+        }
+        return r;
+}
+
 json_t *openapi_document(void) {
         json_auto_t *document = json_object();
         int r = 0;
@@ -113,6 +168,7 @@ json_t *openapi_document(void) {
                 if (d->flags & SETTING_QUEUE)
                         r |= add_setting(document, "QueueSettings", d, d->min) |
                              add_setting(document, "QueueSettingsChange", d, d->min);
+        r |= complete_schemas(document, /* has_field_names= */ false);
         r |= json_object_set_new(
                 json_object_get(document, "info"), "version", json_string(DRMQ_VERSION));
         if (r < 0)

@@ -19,7 +19,7 @@ function typeOf(schema = {}) {
 
   const named = (type) => (type === "object" ? objectType(schema) : type === "array" ? `${typeOf(schema.items)}[]` : type === "integer" ? "number" : type);
   const types = [schema.type ?? (schema.properties ? "object" : [])].flat();
-  const alternatives = (schema.oneOf ?? schema.anyOf ?? []).map(typeOf);
+  const alternatives = (schema.oneOf ?? schema["x-oneOf"] ?? schema.anyOf ?? []).map(typeOf);
   const parts = [...[types.map(named), alternatives].filter((list) => list.length > 0).map(union), ...(schema.allOf ?? []).map(typeOf)];
   return parts.length > 1 ? `(${parts.join(" & ")})` : (parts[0] ?? "unknown");
 }

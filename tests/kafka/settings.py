@@ -49,6 +49,9 @@ def sqs(action: str, topic: str, **body: Any) -> Any:
 def table(schema: str, released: int) -> list[Row]:
     properties = http("GET", "/openapi.json")["components"]["schemas"][schema]["properties"]
     rows = [dict(p, **p["x-setting"], json=name) for name, p in properties.items() if "x-setting" in p]
+    for s in rows:
+        if "anyOf" in s:
+            s["type"] = [alternative["type"] for alternative in s["anyOf"]]
     assert sorted(s["key"] for s in rows) == list(range(max(len(rows), released)))
     return rows
 

@@ -3,17 +3,30 @@
 import schemathesis
 
 
+def allow_null(document, schema):
+    if "$ref" in schema:
+        schema = document["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
+    for part in schema.get("allOf", []) + schema.get("oneOf", []):
+        allow_null(document, part)
+    fields = schema.get("properties", {})
+    for name in sorted(fields.keys() - schema.get("required", [])):
+        if isinstance(fields[name].get("type"), str) and "enum" not in fields[name]:
+            fields[name]["type"] = [fields[name]["type"], "null"]
+        elif "null" not in fields[name].get("type", []):
+            fields[name] = {"anyOf": [fields[name], {"type": "null"}]}
+
+
 @schemathesis.hook
 def before_load_schema(context, document):
     """Applies the rule in the document's description: an optional field of a request may be null."""
+    headers = document["components"]["schemas"]["Headers"]  # only generators must not see its alternatives
+    headers["oneOf"] = headers.pop("x-oneOf")
     for path in document["paths"].values():
         for operation in path.values():
             if "requestBody" not in operation:
                 continue
             schema = operation["requestBody"]["content"].get("application/json", {}).get("schema", {})
-            for name, field in schema.get("properties", {}).items():
-                if name not in schema.get("required", []) and isinstance(field.get("type"), str):
-                    field["type"] = [field["type"], "null"]
+            allow_null(document, schema)
 
 
 @schemathesis.hook

@@ -90,7 +90,7 @@ export const createTopic = (topic: string, body: Requests["createTopic"]) => req
 export const deleteTopic = (topic: string, withDeadLetters: boolean) => request("DELETE", `${topicPath(topic)}?dead_letters=${withDeadLetters}`);
 
 /** It never creates the topic. */
-export function produce(topic: string, body: Schemas["NewMessage"]) {
+export function produce(topic: string, body: Schemas["OutgoingMessage"]) {
   return request<Extract<Responses["produce"], Place>>("POST", `${topicPath(topic)}/produce`, { body, headers: { "Drmq-Needs-Topic": "1" } });
 }
 
