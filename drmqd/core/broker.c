@@ -424,6 +424,7 @@ static void on_settle(struct broker *b) {
                 peering_settle(b);
                 /* What was freed makes room: once more, as long as somebody has it. */
         } while (broker_resume_conns(b) || !list_is_empty(&b->dirty_conns));
+        b->n_events++;
 
         if (surveys)
                 schedule_background_work(b);

@@ -74,6 +74,13 @@ static int position_compare(const void *key, const struct map_node *n) {
         return r != 0 ? r : strcmp(k->group, p->group);
 }
 
+static int position_group_compare(const void *key, const struct map_node *n) {
+        const struct position *p = CONTAINER_OF(n, struct position, by_group);
+        const struct partition_key *k = key;
+
+        return strcmp(k->group, p->group) ?: CMP(k->partition_id, p->partition_id);
+}
+
 int state_new(struct state **ret) {
         struct state *s;
 
@@ -91,6 +98,7 @@ int state_new(struct state **ret) {
         map_init(&s->partitions, partition_compare);
         map_init(&s->producers, producer_compare);
         map_init(&s->positions, position_compare);
+        map_init(&s->positions_by_group, position_group_compare);
         list_init(&s->producers_by_age);
         s->last_idle_producer = &s->producers_by_age;
         groups_init(&s->groups);
@@ -407,6 +415,7 @@ void producer_window_add(struct producer_window *w,
 static void position_free(struct state *s, struct position *p) {
         policies_touch(s, state_partition(s, p->partition_id));
         map_remove(&s->positions, &p->by_key);
+        map_remove(&s->positions_by_group, &p->by_group);
         position_metadata_clear(s, p);
         mem_free(p->group);
         mem_free(p);
@@ -442,6 +451,7 @@ int state_set_position(struct state *s, const char *group, uint64_t partition_id
         p->offset = offset;
         p->committed_ms = p->used_ms = s->time_ms;
         (void) map_insert(&s->positions, &key, &p->by_key, NULL); /* not there: looked above */
+        (void) map_insert(&s->positions_by_group, &key, &p->by_group, nullptr);
         return 0;
 }
 
@@ -1219,6 +1229,15 @@ state_position_from(const struct state *s, uint64_t partition_id, const char *gr
         struct partition_key key = { .partition_id = partition_id, .group = group };
 
         return map_find_ge(&s->positions, &key);
+}
+
+const struct position *
+state_group_position_from(const struct state *s, const char *group, uint64_t partition_id) {
+        const struct partition_key key = { .partition_id = partition_id, .group = group };
+        struct map_node *n = map_find_ge(&s->positions_by_group, &key);
+        const struct position *p = n ? CONTAINER_OF(n, struct position, by_group) : nullptr;
+
+        return p && streq(p->group, group) ? p : nullptr;
 }
 
 struct state *state_free(struct state *s) {

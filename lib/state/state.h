@@ -187,7 +187,8 @@ struct producer {
 };
 
 struct position {
-        struct map_node by_key; /* (partition id, group) */
+        struct map_node by_key;   /* (partition id, group) */
+        struct map_node by_group; /* (group, partition id) */
         uint64_t partition_id;
         char *group;
         uint64_t offset;
@@ -227,7 +228,7 @@ struct state {
         struct list producers_by_age;
         struct list *last_idle_producer; /* the idle ones are at the front of that list */
         size_t n_idle_producers;
-        struct map positions;
+        struct map positions, positions_by_group;
         struct map starts; /* state/groups/positions/starts.h */
         size_t position_metadata_bytes;
         size_t n_position_extras;
@@ -323,6 +324,9 @@ bool state_forget_position(struct state *s, const char *group, uint64_t partitio
 /* The first struct position from there on, by partition id and group; NULL: none. */
 struct map_node *
 state_position_from(const struct state *s, uint64_t partition_id, const char *group);
+/* Returns the group's position in the lowest partition from @partition_id on, or nullptr. */
+const struct position *
+state_group_position_from(const struct state *s, const char *group, uint64_t partition_id);
 
 /* What a batch of a producer is, after the batches of @w (record-batch rules of Kafka's idempotent
  * producer, KIP-98). */

@@ -20,6 +20,7 @@ struct await_part {
 
 struct await {
         struct request *request;
+        struct turn_waiter waiter;
         void (*handler)(struct request *r);
         unsigned n_pending; /* and the function that makes it */
         int error;          /* of the first that failed */
@@ -39,11 +40,9 @@ static uint64_t layout_of(const struct broker *b) {
         return sum;
 }
 
-static void await_end(struct await *a) {
+static void await_resume(struct turn_waiter *w) {
+        struct await *a = CONTAINER_OF(w, struct await, waiter);
         struct request *r = a->request;
-
-        if (--a->n_pending > 0)
-                return;
 
         /* The request's partitions may now be on a replica that it has not waited for. */
         if (r->broker->stage == BROKER_SERVING && a->layout != layout_of(r->broker))
@@ -67,6 +66,20 @@ static void await_end(struct await *a) {
                                 " has no reachable leader, or this node lags far behind the leader",
                                 a->failed_shard);
         mem_free(a);
+}
+
+/* One barrier can end the waits of all requests that a client has pipelined. */
+static void await_end(struct await *a) {
+        struct conn *c = a->request->conn;
+
+        if (--a->n_pending > 0)
+                return;
+
+        a->waiter.resume = await_resume;
+        if (c && !turn_admits(c))
+                turn_wait(c, &a->waiter);
+        else
+                await_resume(&a->waiter);
 }
 
 static void await_on_read(struct shard_read *read, int error) {

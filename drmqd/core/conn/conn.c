@@ -132,7 +132,8 @@ static int conn_next(struct conn *c) {
 }
 
 static bool conn_may_take(const struct conn *c) {
-        if (c->n_holds > 0 || (c->is_restricted && c->out.n_bytes >= LOGIN_BYTES))
+        if (c->n_holds > 0 || c->turn.is_yielding ||
+            (c->is_restricted && c->out.n_bytes >= LOGIN_BYTES))
                 return false;
         return !c->is_closing && !c->has_ended &&
                c->n_requests < c->broker->requests_per_connection &&
@@ -170,10 +171,19 @@ static bool conn_charge(struct conn *c) {
         return false;
 }
 
+/* Whether the connection may work on its input now. Only a whole frame counts as a request of its turn. */
+static bool conn_has_turn(struct conn *c) {
+        size_t n;
+
+        (void) frame_reader_peek(&c->in, &n);
+        return n == 0 || n < frame_reader_wanted_bytes(&c->in) || turn_admits(c);
+}
+
 /* Takes what requests are there, as far as limits allow. */
 static void conn_take(struct conn *c) {
         while (conn_may_take(c) &&
-               (c->charged_bytes > 0 || !budget_is_full(&c->broker->small_requests))) {
+               (c->charged_bytes > 0 || !budget_is_full(&c->broker->small_requests)) &&
+               conn_has_turn(c)) {
                 int r = conn_next(c);
 
                 if (r == -EMSGSIZE && c->is_restricted && issuer_is_set(c->broker))
@@ -451,6 +461,7 @@ int conn_new(struct broker *b, struct io_stream *stream, struct conn **ret) {
         c->session_timer = (struct io_timer){ .on_timer = conn_on_session_timer, .userdata = c };
         c->opened_usec = io_now(b->io);
         conn_init_principal(c);
+        turn_init(c);
         list_init(&c->dirty);
         list_init(&c->paused);
         list_init(&c->candidate);
@@ -503,6 +514,7 @@ struct conn *conn_free(struct conn *c) {
                 if (r->on_gone)
                         r->on_gone(r);
         }
+        turn_done(c);
         assert(list_is_empty(&c->fetches)); /* on_gone() */
         if (c->front && c->protocol->on_free)
                 c->protocol->on_free(c);

@@ -25,6 +25,7 @@
 #include "base/map.h"
 #include "drmqd/core/conn/client-load.h"
 #include "drmqd/core/conn/principal.h"
+#include "drmqd/core/conn/turn.h"
 #include "drmqd/core/node/metrics.h"
 #include "io/io.h"
 #include "proto/error.h"
@@ -113,6 +114,7 @@ struct conn {
         uint64_t serial; /* rises with each connection of the node */
         struct frame_reader in;
         struct frame_queue out;
+        struct conn_turn turn;
         struct io_timer idle;
         usec_t begun_usec;  /* when the frame that is arriving began; 0: none is */
         usec_t paused_usec; /* when that frame began to wait for the budget; 0: it has not waited */

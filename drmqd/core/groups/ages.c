@@ -358,13 +358,17 @@ ages_of_offset_ms(struct ages *a, const char *group, const struct partition *p, 
 void each_uncommitted(
         const struct broker *b,
         const struct shard *s,
+        const char *only,
         void (*visit)(const char *group, const struct partition *p, bool is_kafka, void *userdata),
         void *userdata) {
         uint64_t offset;
 
-        MAP_FOREACH(&broker_metadata_state(b)->ordered.by_name, n) {
+        for (struct map_node *n = map_find_ge(&broker_metadata_state(b)->ordered.by_name, only); n;
+             n = map_next(n)) {
                 const struct ordered_group *g = CONTAINER_OF(n, struct ordered_group, by_name);
 
+                if (only[0] && !streq(g->name, only))
+                        return;
                 MAP_FOREACH(&g->partitions, i) {
                         const struct ordered_partition *owned =
                                 CONTAINER_OF(i, struct ordered_partition, by_id);

@@ -40,9 +40,11 @@ bool ages_are_pending(const struct ages *a);
 /* Calls @w->on_done once the samples that are pending now have been read. There must be some. */
 void ages_wait(struct ages *a, struct ages_waiter *w);
 
-/* Visits the partitions of @s that a member of an ordered or Kafka group owns and has committed no offset for. */
+/* Visits the partitions of @s that a member of an ordered or Kafka group owns and has committed no offset for.
+ * @only: the name of one group, or "" for all. */
 void each_uncommitted(
         const struct broker *b,
         const struct shard *s,
+        const char *only,
         void (*visit)(const char *group, const struct partition *p, bool is_kafka, void *userdata),
         void *userdata);

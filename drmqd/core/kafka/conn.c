@@ -251,8 +251,8 @@ static void conn_charge_as_polls(struct conn *c) {
                         call_close(call, -ENOBUFS);
 }
 
-/* I1. */
-static void conn_run(struct conn *c) {
+/* I1. @taken: the call that the connection's turn has just admitted, or nullptr. */
+static void conn_run(struct conn *c, const struct kafka_call *taken) {
         bool is_first = true;
 
         if (!c->front)
@@ -262,6 +262,8 @@ static void conn_run(struct conn *c) {
                 if (c->is_closing)
                         return;
                 if (!call->is_started && !call->api->overlaps && !(is_first && conn_has_room(c)))
+                        return;
+                if (!call->is_started && call != taken && !turn_admits(c))
                         return;
                 call->is_started = true;
                 call_run(call, is_first);
@@ -278,6 +280,10 @@ static void conn_run(struct conn *c) {
         }
 }
 
+static void conn_run_queued(struct conn *c) {
+        conn_run(c, /* taken= */ nullptr);
+}
+
 /* A producer with acks=0 may close its connection while its last requests are still queued. */
 static bool conn_has_queued_produce(const struct conn *c) {
         LIST_FOREACH(conn_calls(c), call, struct kafka_call, link)
@@ -291,7 +297,7 @@ static void conn_after_write(struct conn *c) {
 
         if (c->has_ended && !conn_has_queued_produce(c))
                 conn_close(c, CONN_END_PEER);
-        else if (first && !first->is_started && conn_has_room(c))
+        else if (first && !first->is_started && conn_has_room(c) && !c->turn.is_yielding)
                 conn_touch(c);
 }
 
@@ -421,7 +427,7 @@ static int conn_next(struct conn *c) {
                 return r;
         }
         c->is_greeted = true;
-        conn_run(c);
+        conn_run(c, list_last(conn_calls(c), struct kafka_call, link));
         return 1;
 }
 
@@ -442,7 +448,7 @@ const struct conn_protocol kafka_protocol = {
         .name = "kafka",
         .matches = conn_matches,
         .next = conn_next,
-        .resume = conn_run,
+        .resume = conn_run_queued,
         .settle = conn_after_write,
         .keeps_open_at_eof = conn_has_queued_produce,
         .awaits_renewal = kafka_sasl_awaits_renewal,

@@ -711,6 +711,44 @@ static uint32_t list_groups(struct fixture *f, const struct sim_server *s) {
         return ask(f, s, FRAME_GROUPS, &q);
 }
 
+TEST(requests_that_share_a_barrier_take_several_turns) {
+        static struct session_request requests[2 * CONN_TURN_REQUESTS];
+        Drmq__Proto__GroupsRequest q = DRMQ__PROTO__GROUPS_REQUEST__INIT;
+        _cleanup_(byte_writer_done) struct byte_writer w = {};
+        const struct sim_server *s;
+        bool has_waited = false;
+        struct fixture f;
+
+        init(&f, 1);
+        create_topic(&f, await_leader(&f, SHARD_METADATA, nullptr), "t");
+        s = await_leader(&f, SHARD_FIRST, nullptr);
+        q.shard = SHARD_FIRST;
+        ASSERT_OK(message_pack(&q, &w));
+        f.n_answers = 0;
+        for (size_t i = 0; i < ELEMENTSOF(requests); i++) {
+                requests[i] = (struct session_request){ .on_done = on_answer, .userdata = &f };
+                ASSERT_OK(session_send(f.sessions[s - f.servers],
+                                       requests + i,
+                                       FRAME_GROUPS,
+                                       /* flags= */ 0,
+                                       w.data,
+                                       w.size,
+                                       nullptr,
+                                       0,
+                                       nullptr,
+                                       0));
+        }
+        for (unsigned i = 0; i < 100000 && f.n_answers < ELEMENTSOF(requests); i++) {
+                step(&f, sim_world_now(f.world) + USEC_PER_MSEC);
+                LIST_FOREACH(&s->broker->conns, c, struct conn, link)
+                        has_waited |= !list_is_empty(&c->turn.waiters);
+        }
+        ASSERT_EQ(f.n_answers, ELEMENTSOF(requests));
+        ASSERT_EQ(f.code, DRMQ_ERROR_NONE);
+        ASSERT_TRUE(has_waited);
+        done(&f);
+}
+
 static uint32_t ask_why(struct fixture *f, const struct sim_server *s) {
         Drmq__Proto__GroupWhyRequest q = DRMQ__PROTO__GROUP_WHY_REQUEST__INIT;
 

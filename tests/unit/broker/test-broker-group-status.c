@@ -724,6 +724,36 @@ TEST(positions_of_single_mode_come_in_parts) {
         } while (q.from_partition_id != 0);
         ASSERT_EQ(n, 2 * n_groups);
         ASSERT_EQ(n_answers, 2);
+
+        const struct {
+                const char *group;
+                uint64_t partition_id, from_partition_id;
+                const char *from_group;
+                size_t n_rows;
+                uint64_t first_partition_id;
+        } cases[] = {
+                { "g00007", 0, 0, "", 2, ids[0] },
+                { "g00007", ids[0], 0, "", 1, ids[0] },
+                { "g00007", ids[1], 0, "", 1, ids[1] },
+                { "g00007", 0, ids[0], "g00007", 2, ids[0] },
+                { "g00007", 0, ids[0], "g00008", 1, ids[1] },
+                { "g0000", 0, 0, "", 0, 0 },
+                { "", ids[0], 0, "", n_groups, ids[0] },
+                { "", ids[1], 0, "", n_groups, ids[1] },
+        };
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
+                _cleanup_(message_freep) Drmq__Proto__GroupsResponse *m = nullptr;
+
+                q.group = (char *) cases[i].group;
+                q.partition_id = cases[i].partition_id;
+                q.from_partition_id = cases[i].from_partition_id;
+                q.from_group = (char *) cases[i].from_group;
+                m = ask(&c, FRAME_GROUPS, &q, &error);
+                ASSERT_EQ(m->n_position, cases[i].n_rows);
+                ASSERT_EQ(m->n_position > 0 ? m->position[0]->partition_id : 0,
+                          cases[i].first_partition_id);
+                ASSERT_EQ(m->next_partition_id, 0);
+        }
         done(&f, &c);
 }
 

@@ -12,6 +12,7 @@
 #include "drmqd/core/node/route.h"
 #include "proto/message.h"
 #include "tests/lib/broker-fixture.h"
+#include "tests/lib/kafka-fixture.h"
 #include "tests/lib/test.h"
 
 #define MIB (UINT64_C(1) << 20)
@@ -48,6 +49,52 @@ static void check_is_well(struct broker_fixture *f) {
         broker_client_end(&c);
         broker_fixture_run(f, USEC_PER_SEC);
         ASSERT_EQ(f->broker->n_conns, 0);
+}
+
+/* ---- Turns ---- */
+
+/* Runs until @counter has reached @goal. Returns its largest increase in one event. */
+static uint64_t largest_step(struct broker_fixture *f, const uint64_t *counter, uint64_t goal) {
+        const usec_t until = sim_world_now(f->world) + BROKER_FIXTURE_WAIT_USEC;
+        uint64_t largest = 0;
+
+        while (*counter < goal) {
+                const uint64_t before = *counter;
+
+                ASSERT_TRUE(sim_world_now(f->world) < until);
+                (void) sim_world_step(f->world, until);
+                largest = MAX(largest, *counter - before);
+        }
+        return largest;
+}
+
+TEST(pipelined_requests_take_several_turns) {
+        /* OffsetFetch v2 for all topics of the group "g" */
+        static const char kafka[] = "\0\0\0\x11\0\x09\0\2\0\0\0\1\0\0\0\1g\xff\xff\xff\xff";
+        Drmq__Proto__GroupsRequest q = DRMQ__PROTO__GROUPS_REQUEST__INIT;
+        constexpr unsigned n = 2000;
+        struct broker_client c, k;
+        struct broker_fixture f;
+        uint64_t *n_served, last = 0;
+
+        begin(&f, &c, 1);
+        (void) broker_client_topic(&c, "t", 1);
+        n_served = f.broker->metrics.n_requests + FRAME_GROUPS;
+        q.shard = SHARD_FIRST;
+        for (unsigned i = 0; i < n; i++)
+                last = broker_client_send(&c, FRAME_GROUPS, &q, nullptr, 0, nullptr, 0);
+        ASSERT_EQ(largest_step(&f, n_served, n), CONN_TURN_REQUESTS);
+        broker_reply_free(broker_client_wait(&c, last));
+
+        kafka_client_connect(&k, &f);
+        for (unsigned i = 0; i < n; i++)
+                broker_client_bytes(&k, kafka, sizeof(kafka) - 1);
+        ASSERT_TRUE(largest_step(&f, n_served, *n_served + n) <= CONN_TURN_REQUESTS);
+
+        broker_client_end(&k);
+        broker_client_end(&c);
+        check_is_well(&f);
+        broker_fixture_done(&f);
 }
 
 /* ---- Greetings and silence ---- */

@@ -338,11 +338,18 @@ int kafka_positions_refresh(struct kafka_call *call) {
 
 /* The next shard that holds a partition, or 0. */
 static uint64_t shard_after(const struct kafka_call *call, uint64_t shard) {
+        const struct state *metadata = broker_metadata_state(call->broker);
+        const struct map_node *last = map_last(&metadata->cluster.shards);
         uint64_t next = 0;
 
-        MAP_FOREACH(&broker_metadata_state(call->broker)->topic_partitions, n) {
+        if (last && shard > 0 &&
+            CONTAINER_OF(last, struct cluster_shard, by_number)->number == shard)
+                return 0;
+        MAP_FOREACH(&metadata->topic_partitions, n) {
                 const uint64_t s = CONTAINER_OF(n, struct topic_partition, by_id)->shard;
 
+                if (s == shard + 1)
+                        return s;
                 if (s > shard && (next == 0 || s < next))
                         next = s;
         }

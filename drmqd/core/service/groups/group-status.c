@@ -60,8 +60,9 @@ struct listing {
         Drmq__Proto__GroupMember *members;
         size_t n_members, n_members_allocated;
         Drmq__Proto__GroupPosition *positions;
-        size_t n_positions;
+        size_t n_positions, n_positions_allocated;
         void **pointers; /* to these */
+        bool lacks_memory;
         Drmq__Proto__GroupLease *leases, **lease_pointers;
         size_t n_leases, n_leases_allocated;
         size_t n_keys, last_with_keys; /* the second is an index of rows */
@@ -406,16 +407,21 @@ set_next_position(Drmq__Proto__GroupsResponse *answer, struct conn *c, struct ma
         }
 }
 
-/* Returns the new row, or NULL if the request does not ask for it. */
+/* Returns the new row; NULL if the request does not ask for it, or if memory has run out. */
 static Drmq__Proto__GroupPosition *
 listing_add_position(struct listing *l, const char *group, uint64_t partition_id, uint64_t offset) {
         const struct partition *p = state_partition(l->shard->state, partition_id);
-        Drmq__Proto__GroupPosition *row = l->positions + l->n_positions;
         const Drmq__Proto__GroupsRequest *q = l->query;
+        Drmq__Proto__GroupPosition *row;
 
         if ((q->group[0] && !streq(q->group, group)) ||
             (q->partition_id != 0 && q->partition_id != partition_id))
                 return NULL;
+        if (!grow(l->positions, l->n_positions_allocated, l->n_positions + 1)) {
+                l->lacks_memory = true;
+                return NULL;
+        }
+        row = l->positions + l->n_positions++;
         drmq__proto__group_position__init(row);
         row->group = (char *) group;
         row->partition_id = partition_id;
@@ -425,7 +431,6 @@ listing_add_position(struct listing *l, const char *group, uint64_t partition_id
                 row->n_gone = row->end_offset - offset - shard_offset_lag(l->shard, p, offset);
         if (l->ages && row->end_offset > offset + row->n_gone)
                 row->oldest_due_ms = ages_of_offset_ms(l->ages, group, p, offset);
-        l->pointers[l->n_positions++] = row;
         return row;
 }
 
@@ -446,27 +451,67 @@ static void listing_add_uncommitted(const char *group,
                 row->is_uncommitted = true;
 }
 
+static bool listing_wants_partition(const struct listing *l, uint64_t partition_id) {
+        return l->query->partition_id == 0 || l->query->partition_id == partition_id;
+}
+
+static void listing_add_positions_of_group(struct listing *l, Drmq__Proto__GroupsResponse *answer) {
+        const Drmq__Proto__GroupsRequest *q = l->query;
+        const struct state *s = l->shard->state;
+        /* The cursor of a node of 0.10.0 can be past this group's row of a partition. */
+        const uint64_t first = q->from_partition_id + (strcmp(q->from_group, q->group) > 0);
+
+        for (const struct position *p =
+                     state_group_position_from(s, q->group, MAX(first, q->partition_id));
+             p && listing_wants_partition(l, p->partition_id);
+             p = state_group_position_from(s, q->group, p->partition_id + 1)) {
+                if (l->n_positions == ROWS_MAX) {
+                        answer->next_partition_id = p->partition_id;
+                        return;
+                }
+                (void) listing_add_position(l, p->group, p->partition_id, p->offset);
+        }
+}
+
+static void
+listing_add_all_positions(struct listing *l, struct conn *c, Drmq__Proto__GroupsResponse *answer) {
+        const Drmq__Proto__GroupsRequest *q = l->query;
+        const struct state *s = l->shard->state;
+
+        for (struct map_node *n =
+                     q->partition_id > q->from_partition_id
+                             ? state_position_from(s, q->partition_id, "")
+                             : state_position_from(s, q->from_partition_id, q->from_group);
+             n;
+             n = map_next(n)) {
+                const struct position *p = CONTAINER_OF(n, struct position, by_key);
+
+                if (!listing_wants_partition(l, p->partition_id))
+                        return;
+                if (l->n_positions == ROWS_MAX) {
+                        set_next_position(answer, c, n);
+                        return;
+                }
+                (void) listing_add_position(l, p->group, p->partition_id, p->offset);
+        }
+}
+
 /* The positions that groups have committed in single mode. Return: 0; -ENOMEM. */
 static int listing_gather_positions(struct listing *l,
                                     struct request *r,
                                     Drmq__Proto__GroupsResponse *answer) {
-        struct map_node *n = state_position_from(
-                l->shard->state, l->query->from_partition_id, l->query->from_group);
-
-        l->positions = new (Drmq__Proto__GroupPosition, POSITIONS_MAX);
-        l->pointers = new (void *, POSITIONS_MAX);
-        if (!l->positions || !l->pointers)
-                return -ENOMEM;
-        for (size_t i = 0; n && i < LOOKED_AT_MAX && l->n_positions < ROWS_MAX;
-             i++, n = map_next(n)) {
-                const struct position *p = CONTAINER_OF(n, struct position, by_key);
-
-                (void) listing_add_position(l, p->group, p->partition_id, p->offset);
-        }
-        if (n)
-                set_next_position(answer, r->conn, n);
+        if (l->query->group[0])
+                listing_add_positions_of_group(l, answer);
+        else
+                listing_add_all_positions(l, r->conn, answer);
         if (l->ages && answer->next_partition_id == 0)
-                each_uncommitted(r->broker, l->shard, listing_add_uncommitted, l);
+                each_uncommitted(r->broker, l->shard, l->query->group, listing_add_uncommitted, l);
+
+        l->pointers = new(void *, l->n_positions + 1);
+        if (!l->pointers || l->lacks_memory)
+                return -ENOMEM;
+        for (size_t i = 0; i < l->n_positions; i++)
+                l->pointers[i] = l->positions + i;
         answer->position = (Drmq__Proto__GroupPosition **) l->pointers;
         answer->n_position = l->n_positions;
         return 0;
