@@ -71,6 +71,35 @@ int excerpt_source_new(const struct batch_view *v, struct excerpt_source **ret) 
         return 0;
 }
 
+int excerpt_source_unpack(const struct batch_view *v,
+                          size_t max_bytes,
+                          struct excerpt_source **ret) {
+        _cleanup_(batch_iterator_done) struct batch_iterator it = {};
+        _cleanup_(mem_freep) uint8_t *plain = nullptr;
+        struct batch_header *h;
+        struct batch_view view;
+        size_t size;
+        int r;
+
+        r = batch_verify(v);
+        if (r >= 0)
+                r = batch_iterator_init(&it, v, /* context= */ nullptr, max_bytes);
+        if (r < 0)
+                return r;
+        size = BATCH_HEADER_BYTES + (size_t) (it.end - it.p);
+        plain = mem_alloc(size);
+        if (!plain)
+                return -ENOMEM;
+
+        h = memcpy(plain, v->data, BATCH_HEADER_BYTES);
+        memcpy(plain + BATCH_HEADER_BYTES, it.p, size - BATCH_HEADER_BYTES);
+        h->attributes = be16_of((uint16_t) (v->attributes & ~BATCH_CODEC_MASK));
+        h->length = be32_of((uint32_t) (size - BATCH_LENGTH_FROM));
+        h->crc = be32_of(crc32c(0, plain + BATCH_CHECKED_FROM, size - BATCH_CHECKED_FROM));
+        r = batch_view_init(plain, size, &view);
+        return r < 0 ? r : excerpt_source_new(&view, ret);
+}
+
 struct excerpt_source *excerpt_source_free(struct excerpt_source *s) {
         if (s)
                 mem_free(s->copy);

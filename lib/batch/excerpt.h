@@ -8,7 +8,8 @@
  *
  *  I1  The records of an excerpt are never without a checksum that goes back to the producer's. The pass that
  *      verifies the original notes the running checksum at each place where an excerpt can begin or end. An
- *      excerpt is compared with those notes after it has received its own checksum.
+ *      excerpt is compared with those notes after it has received its own checksum. For a compressed batch, the
+ *      notes are taken from its records directly after it has been verified and decompressed.
  */
 
 #include "batch/batch.h"
@@ -19,6 +20,11 @@ struct excerpt_source;
 /* Return: 0; -EOPNOTSUPP the batch is compressed, is empty or has gaps; -EBADMSG it is corrupt or has an
  * invalid record; -ENOMEM. */
 int excerpt_source_new(const struct batch_view *v, struct excerpt_source **ret);
+/* Like excerpt_source_new() for a compressed batch, whose excerpts are not compressed. It also returns -EMSGSIZE if
+ * the records take more than @max_bytes. */
+int excerpt_source_unpack(const struct batch_view *v,
+                          size_t max_bytes,
+                          struct excerpt_source **ret);
 /* Takes NULL, returns NULL. */
 struct excerpt_source *excerpt_source_free(struct excerpt_source *s);
 DEFINE_CLEANUP(struct excerpt_source *, excerpt_source_free)

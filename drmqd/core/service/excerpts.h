@@ -8,6 +8,8 @@
  *  I1  The cache of a node takes at most EXCERPTS_BYTES_MAX. Readers get copies, so they keep nothing in it.
  *  I2  No batch is cached for longer than EXCERPTS_USEC. An idle node therefore has no cache, and a batch
  *      that the cleaner has rewritten is soon read again.
+ *  I3  A compressed batch is decompressed in a job, one at a time, and is sent whole until then. It displaces no
+ *      other batch, so that more of them than the cache can hold are not decompressed over and over.
  */
 
 #include "log/read/reader.h"
@@ -23,7 +25,7 @@ struct broker;
 struct log_read *
 excerpts_read(struct broker *b, uint64_t partition_id, uint64_t first, uint64_t last);
 /* Caches the batch of a read for the offsets from @first to @last, if they are a small part of it. Returns
- * whether it did. */
+ * whether it is in the cache now. */
 bool excerpts_add(struct broker *b,
                   uint64_t partition_id,
                   uint64_t first,

@@ -55,7 +55,7 @@ static void check_cut(const struct excerpt_source *source,
         ASSERT_TRUE(from <= first && first - from < 100);
         ASSERT_LT((uint64_t) batch_last_offset(&v) - last, 100);
 
-        ASSERT_OK(batch_iterator_init(&i, whole, NULL, 0));
+        ASSERT_OK(batch_iterator_init(&i, whole, NULL, BATCH_UNPACKED_BYTES_MAX));
         ASSERT_OK(batch_iterator_init(&j, &v, NULL, 0));
         for (uint64_t offset = BASE; offset < from; offset++)
                 ASSERT_EQ(batch_iterator_next(&i, &x), 1);
@@ -78,11 +78,14 @@ TEST(an_excerpt_has_the_records_of_the_original) {
         for (unsigned round = 0; round < 100; round++) {
                 _cleanup_(excerpt_source_freep) struct excerpt_source *source = NULL;
                 const size_t n = round < 4 ? 1 : random_between(&random, 1, 500);
+                const enum codec codec = (enum codec)(round % 5);
                 struct batch_view v;
                 _unused_ _cleanup_(slice_done) struct slice s =
-                        make_batch(&random, n, value_max[round % 4], CODEC_NONE, &v);
+                        make_batch(&random, n, value_max[round % 4], codec, &v);
 
-                ASSERT_OK(excerpt_source_new(&v, &source));
+                ASSERT_OK(codec == CODEC_NONE
+                                  ? excerpt_source_new(&v, &source)
+                                  : excerpt_source_unpack(&v, BATCH_UNPACKED_BYTES_MAX, &source));
                 check_cut(source, &v, BASE, BASE + n - 1);
                 for (unsigned k = 0; k < 10; k++) {
                         const uint64_t first = BASE + random_below(&random, n);
@@ -115,7 +118,7 @@ TEST(a_changed_byte_never_gets_a_valid_checksum) {
         }
 }
 
-TEST(compressed_batches_and_batches_with_gaps_are_not_cut) {
+TEST(batches_that_are_too_large_corrupt_or_have_gaps_are_not_cut) {
         struct excerpt_source *source;
         struct random random;
         struct batch_view v;
@@ -124,6 +127,9 @@ TEST(compressed_batches_and_batches_with_gaps_are_not_cut) {
         random_init(&random, 3);
         s = make_batch(&random, 100, 100, CODEC_LZ4, &v);
         ASSERT_ERROR(excerpt_source_new(&v, &source), EOPNOTSUPP);
+        ASSERT_ERROR(excerpt_source_unpack(&v, 1000, &source), EMSGSIZE);
+        ((uint8_t *) s.data)[s.size / 2] ^= 4;
+        ASSERT_ERROR(excerpt_source_unpack(&v, BATCH_UNPACKED_BYTES_MAX, &source), EBADMSG);
         slice_done(&s);
 
         s = make_batch(&random, 100, 100, CODEC_NONE, &v);

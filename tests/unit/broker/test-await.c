@@ -9,6 +9,7 @@
 #include "base/alloc.h"
 #include "client/call.h"
 #include "client/session.h"
+#include "drmqd/core/conn/conn.h"
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/node/route.h"
 #include "tests/lib/broker-fixture.h"

@@ -3155,6 +3155,46 @@ TEST(a_small_lease_of_a_large_batch_is_sent_as_an_excerpt_on_request) {
         done(&f, &c);
 }
 
+TEST(a_compressed_batch_is_sent_whole_only_until_it_is_decompressed) {
+        struct batch_seal seal = SEAL_INIT;
+        struct broker_fixture f;
+        struct broker_client c;
+        struct random random;
+        struct builder b;
+        struct slice batch;
+        uint64_t id, group;
+        size_t n_bytes;
+
+        begin(&f, &c, 1);
+        id = broker_client_topic(&c, "t", 1);
+        random_init(&random, 1);
+        builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
+        for (unsigned i = 0; i < 2000; i++) {
+                const uint64_t value[12] = { random_below(&random, UINT64_MAX) };
+
+                ASSERT_OK(builder_append(&b, nullptr, 0, value, sizeof(value), nullptr, 0, 1));
+        }
+        seal.codec = CODEC_GZIP;
+        ASSERT_OK(builder_seal(&b, &seal, &batch));
+        builder_done(&b);
+        ASSERT_EQ(broker_client_try(&c, id, batch, nullptr), DRMQ_ERROR_NONE);
+
+        ASSERT_EQ(join(&c, "g", id, 7, 10, &group), DRMQ_ERROR_NONE);
+        for (unsigned n = 0; n < 100; n += 10) {
+                const struct got got = fetch_excerpts(&c, id, group, 7, &n_bytes);
+
+                ASSERT_EQ(got.n, 10);
+                ASSERT_EQ(le64_get(got.lease.first_offset), n);
+                ASSERT_TRUE(n == 0 ? n_bytes > 16000 : n_bytes < 2500);
+                ack_all(&c, got);
+                broker_fixture_run(&f, 20 * USEC_PER_MSEC);
+        }
+        ASSERT_NULL(excerpts_read(f.broker, id, 0, 1500)); /* the whole batch is shorter */
+        broker_fixture_run(&f, EXCERPTS_USEC);
+        ASSERT_NULL(f.broker->excerpts);
+        done(&f, &c);
+}
+
 TEST(the_cache_of_batches_has_a_limit) {
         enum { N = 10, BATCH_BYTES = 2000000 };
         struct broker_fixture f;
