@@ -558,11 +558,27 @@ static struct letter_range whole_range(const struct drmq_partition_info *p) {
         return (struct letter_range){ p->id, p->first_offset, p->first_offset, p->next_offset };
 }
 
+static int offset_compare(const void *a, const void *b) {
+        return CMP(*(const uint64_t *) a, *(const uint64_t *) b);
+}
+
+/* Lets the node skip the letters of other jobs. Returns the number of offsets, or 0 to list all letters. */
+static size_t wanted_offsets(const struct change *x, uint64_t ret[static JOB_LIST_MAX]) {
+        if (x->n_wanted > JOB_LIST_MAX)
+                return 0;
+        for (size_t i = 0; i < x->n_wanted; i++)
+                ret[i] = x->wanted[i].offset;
+        qsort(ret, x->n_wanted, sizeof(*ret), offset_compare);
+        return x->n_wanted;
+}
+
 static int
 change_range(struct change *x, const struct drmq_partition_info *p, struct letter_range *range) {
         struct scan s = { .change = x,
                           .next = MAX(range->next, p->first_offset),
                           .end = range->end };
+        uint64_t offsets[JOB_LIST_MAX];
+        const size_t n_offsets = wanted_offsets(x, offsets);
         bool is_sparse = x->n_wanted > 0;
         int r = 0;
 
@@ -572,6 +588,8 @@ change_range(struct change *x, const struct drmq_partition_info *p, struct lette
                 q.partition_id = p->id;
                 q.state = DRMQ__PROTO__JOB_STATE__JOB_DEAD;
                 q.from_offset = s.next;
+                q.only_offset = offsets;
+                q.n_only_offset = n_offsets;
                 q.limit = is_sparse ? JOB_LIST_MAX : JOB_CHANGE_MAX;
                 r = client_call_to(x->client, p->shard, FRAME_JOB_LIST, &q, on_letters, &s);
                 if (x->sweep && x->sweep->is_cancelled && x->sweep->is_cancelled()) {

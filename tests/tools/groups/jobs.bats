@@ -46,6 +46,29 @@ kill_all() { # N
         wait_until has_jobs dead "$1"
 }
 
+n_listings() { drmqctl metrics | awk '/^drmq_requests_total\{type="job_list"\}/ { print $2 }'; }
+
+@test "the letters of named jobs are found without listing the others again" {
+        own_daemon
+        drmq-send "$topic" 0
+        kill_all 1
+        seq 2499 | drmq-send "$topic"
+        drmq-recv "$topic" -g g -e >/dev/null
+        # Letters for all the other jobs, in reverse order, without a command for each.
+        jq -nc 'range(2499; 0; -1) | tostring |
+                {value: ., headers: [{key: "drmq-dead-why", value: "failed"}, {key: "drmq-dead-offset", value: .}]}' |
+                drmq-send "dlq.g.$topic" --json
+
+        run -0 drmqctl dlq delete g "$topic" 300 --yes
+        before=$(n_listings)
+        run -0 drmqctl dlq retry g "$topic" 2499 0 255 256 301
+        [ $(($(n_listings) - before)) = 1 ]
+        [ "$(field ready .value | xargs -n 1 | sort -n | xargs)" = "0 255 256 301 2499" ]
+        run -1 drmqctl dlq retry g "$topic" 300
+        [[ $output = *not-dead* ]]
+        has_jobs dead 2494
+}
+
 @test "each state lists its jobs, with the last error and a safe preview" {
         drmq-send "$topic" --priority 2 doomed
         kill_all 1

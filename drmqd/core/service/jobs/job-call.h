@@ -19,6 +19,11 @@
 
 #define JOB_CALLS_MAX 16u
 
+/* The offsets of a deleted topic mean nothing in its successor, so its dead letters get ids that no message has:
+ * partition 0, and an offset from this one on that is made of the letter's own partition and offset. */
+#define ORPHAN_FIRST UINT64_C(1000000000000000)
+#define ORPHANS_PER_PARTITION UINT64_C(10000000000)
+
 enum job_presence {
         JOB_ABSENT, /* deleted, expired, not a message, or meant for another group */
         JOB_PRESENT,

@@ -10,6 +10,7 @@
 #include "drmqd/core/node/mirrored.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/job-call.h"
+#include "drmqd/core/service/jobs/letter-seek.h"
 #include "proto/table.h"
 #include "state/groups/leases/attempts.h"
 #include "state/groups/jobs/job-id-texts.h"
@@ -21,11 +22,6 @@ static_assert((int) DRMQ__PROTO__JOB_STATE__JOB_READY == (int) JOBS_READY &&
                       (int) DRMQ__PROTO__JOB_STATE__JOB_RUNNING == (int) JOBS_RUNNING &&
                       (int) DRMQ__PROTO__JOB_STATE__JOB_DEAD == (int) JOBS_DEAD,
               "the protocol has the numbers of the state");
-
-/* The offsets of a deleted topic mean nothing in its successor, so its dead letters get ids that no message has:
- * partition 0, and an offset from this one on that is made of the letter's own partition and offset. */
-#define ORPHAN_FIRST UINT64_C(1000000000000000)
-#define ORPHANS_PER_PARTITION UINT64_C(10000000000)
 
 static bool lists_dead(const struct job_call *call) {
         return ((const Drmq__Proto__JobListRequest *) call->message)->state ==
@@ -185,6 +181,8 @@ static void on_read(struct job_call *owned) {
                 job_call_fail(call, -ENOMEM);
                 return;
         }
+        if (letter_seek_applies(call))
+                letter_seek_on_read(call);
         for (struct job_item *item = call->items; item < call->items + call->n_read; item++) {
                 item->row.priority = MIN(item->priority, PRIORITY_LEVELS - 1);
                 item->row.is_unreadable = item->presence == JOB_UNREADABLE;
@@ -205,6 +203,17 @@ static void on_read(struct job_call *owned) {
         request_answer(call->request, &answer, NULL, 0, NULL, 0);
 }
 
+static void add_item(struct job_call *call, struct job_cursor position) {
+        struct job_item *item = call->items + call->n_items++;
+
+        item->offset = position.offset;
+        item->position = position;
+        drmq__proto__job__init(&item->row);
+        item->row.partition = call->partition;
+        item->row.offset = item->row.letter_offset = position.offset;
+        item->row.key_size = item->row.value_size = -1;
+}
+
 static void find_jobs(struct job_call *call, struct group *g) {
         const Drmq__Proto__JobListRequest *q = call->message;
         struct job_search search = {
@@ -214,18 +223,17 @@ static void find_jobs(struct job_call *call, struct group *g) {
                 .wanted = (enum job_state) q->state,
                 .next = { .due_ms = q->from_due_ms, .offset = q->from_offset },
         };
-        struct job_cursor found;
+        struct job_cursor found = {};
+        size_t n;
 
-        while (call->n_items < q->limit && job_search_next(&search, &found)) {
-                struct job_item *item = call->items + call->n_items++;
-
-                item->offset = found.offset;
-                item->position = found;
-                drmq__proto__job__init(&item->row);
-                item->row.partition = call->partition;
-                item->row.offset = item->row.letter_offset = found.offset;
-                item->row.key_size = item->row.value_size = -1;
-        }
+        if (letter_seek_applies(call))
+                while ((n = letter_seek_next(
+                                call, &search, q->limit - call->n_items, &found.offset)) > 0)
+                        for (; n > 0; n--, found.offset++)
+                                add_item(call, found);
+        else
+                while (call->n_items < q->limit && job_search_next(&search, &found))
+                        add_item(call, found);
         call->next = search.next;
 }
 
