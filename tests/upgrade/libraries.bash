@@ -27,6 +27,9 @@ make_exceptions() {
                 tests/clients/outbox/{site_tasks,test_django,test_outbox,test_sqlalchemy}.py; do
                 except current "$file" "$(cat "$root/tests/upgrade/python-names.sed")" 'It uses private names, or the backport django-tasks.'
         done
+        except current clients/python/tests/test_async.py \
+                's/(task.send_async() for _/(queue._in_thread(lambda: queue.send_many([1, 2])) for _/' \
+                'It fills the private pool of threads with single sends, which now share a request.'
 
         upgrade_python_programs
         upgrade_node_programs

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // An application's named tasks, and the running of their jobs.
 import { inspect } from "node:util";
-import { type Class, Codec } from "./base/codec.js";
+import { type Class, Codec, hasNoTags } from "./base/codec.js";
 import { DrmqError, PermanentFailure } from "./base/errors.js";
 import { type Duration, type Limits, type QueueLimits, encode, limitsOf, printable } from "./base/values.js";
 import { STARTER, SUMMARY_HEADER, runStarter } from "./jobs/batch.js";
@@ -28,6 +28,7 @@ import { Forwarder } from "./outbox/forwarder.js";
 import { NAME_RULE, type OutboxPool, isQueueName } from "./outbox/outbox.js";
 import { Task } from "./task.js";
 
+const COPY_BYTES_MAX = 2000; // a larger job's arguments are not copied from Job.data, if they need no conversion
 const NO_QUEUE =
   'An App needs a queue of its own, as in new App("shop"). ' +
   'To keep the jobs of an App that had none, use new App({ queue: "tasks", idsPerTask: false })';
@@ -438,8 +439,11 @@ export class App {
     if ((job.message.attempt ?? 0) > (task.policy.attempts ?? Infinity)) {
       throw new PermanentFailure("The job has no attempts left, because its last worker has died");
     }
+    const text = job.message.value ?? "";
+    const takesData = data === undefined && text.length > COPY_BYTES_MAX && hasNoTags(text);
+    if (takesData) job.forgetData();
     const decode = (value: unknown, i: number) =>
-      Array.isArray(omitted) && omitted.includes(i) ? undefined : this.#codec.decode(value);
+      Array.isArray(omitted) && omitted.includes(i) ? undefined : takesData ? value : this.#codec.decode(value);
     const values = (Object.keys(kwargs).length > 0 ? [...args, kwargs] : args).map(decode);
     const summary = job.headers[SUMMARY_HEADER];
     if (summary) values.unshift(JSON.parse(summary));

@@ -45,7 +45,7 @@ export class Queue<Data = unknown, Result = unknown> {
     return this.#client;
   }
 
-  /** Stores a job, whose data is sent as JSON. */
+  /** Stores a job, whose data is sent as JSON. The sends of one turn of the event loop share a request. */
   async send(data: Data, options: SendOptions = {}): Promise<SentJob<Result>> {
     return (await this.sendMany([{ ...options, data }]))[0];
   }

@@ -79,7 +79,7 @@ export const supervise = (t: TestContext, args: string, env = {}) =>
 /** A proxy of the node's gateway. `edit` sees each request, and can change the response. */
 export async function proxy(
   t: TestContext,
-  edit = (path: string, request: string, response: string): string | Promise<string> => response,
+  edit = (path: string, request: string, response: string): string | Promise<string> | { status: number } => response,
 ) {
   const server = http.createServer(async (request, response) => {
     const body = await text(request).catch(() => "");
@@ -88,7 +88,9 @@ export async function proxy(
       { method: request.method, headers: request.headers, agent: false },
       async (reply) => {
         const original = await text(reply).catch(() => "");
-        response.writeHead(reply.statusCode ?? 0).end(await edit(request.url ?? "", body, original));
+        const edited = await edit(request.url ?? "", body, original);
+        if (typeof edited === "string") response.writeHead(reply.statusCode ?? 0).end(edited);
+        else response.writeHead(edited.status).end();
       },
     );
     inner.on("error", () => response.destroy()).end(body);

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, Protocol, overload
 
 from . import _batch
 from ._base import threads
-from ._base.codec import Codec
+from ._base.codec import Codec, has_no_tags
 from ._base.errors import PermanentFailure, Retry, Snooze, sole_error
 from ._base.log import log
 from ._base.values import (
@@ -41,6 +41,7 @@ from ._worker.worker import Worker
 
 # The 34 delays between these attempts add up to 24 hours.
 ATTEMPTS, BACKOFF, TIMEOUT = 35, ("2s", "1h"), "30min"
+COPY_BYTES_MAX = 500  # a larger job's arguments are not copied from Job.data, if they need no conversion
 NO_QUEUE = (
     'An App needs a queue of its own, as in App("shop"). To keep the jobs of an app that had none, use '
     'App(queue="tasks", ids_per_task=False)'
@@ -483,12 +484,17 @@ class App:
         if job.attempt > (task._policy.attempts or job.attempt):
             raise PermanentFailure(f"Task {task.name} has no attempt left. Its last worker died, or lost its lease")
         is_callback = bool(job._message["headers"]) and SUMMARY_HEADER in job.headers
-        args, kwargs = task._arguments(job.data, is_callback)
+        text, has_hooks = job._message["value"], job._handler_variables is not None
+        if len(text) > COPY_BYTES_MAX and not has_hooks and task._parameters.is_plain and has_no_tags(text):
+            args, kwargs = job.data.get("args", []), job.data.get("kwargs", {})
+            del job.data
+        else:
+            args, kwargs = task._arguments(job.data, is_callback)
         if is_callback:
             summary = json.loads(job.headers[SUMMARY_HEADER])
             args.insert(0, Batch(self.queue(summary["queue"]), summary, task._parameters.batch.unpack))
         handler = limited(task.function, task._policy.soft_timeout_ms)
-        if job._handler_variables is not None:  # the app has hooks
+        if has_hooks:
             return hooks.run_around(self._around_job, job, functools.partial(handler, *args, **kwargs))
         return event_loop.finish_handler(handler(*args, **kwargs), job)
 

@@ -5,16 +5,19 @@ The child writes the serial number of each job to its slot of the board before i
 number after it. It sends a message for a job only if there is more to report than a plain acknowledgement.
 The times are shared too: job N of a list runs from times[N] to times[N + 1].
 
-With --concurrency, it gets single jobs instead, each with a slot of its own, and sends a message for every one.
+With --concurrency, each job has a slot of its own, which also has its times.
 """
 
 import asyncio
 import contextlib
+import contextvars
 import ctypes
 import faulthandler
 import importlib
+import math
 import mmap
 import os
+import queue
 import resource
 import select
 import signal
@@ -22,6 +25,7 @@ import sys
 import threading
 import time
 import traceback
+from collections import deque
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from multiprocessing.connection import Connection
@@ -34,7 +38,8 @@ from ._base.signals import STOP_SIGNALS, Programs, handle
 from ._jobs import event_loop
 from ._jobs.job import ACK, CHECK_SECONDS, Outcome, Process, TaskJob, current
 from ._worker.family import kill_family
-from ._worker.keeper import BEAT, LOST, RUNNING, STOP, Board, now_ms
+from ._worker.keeper import BEAT, BEGAN, ENDED, LOST, RUNNING, STOP, Board, now_ms
+from ._worker.supervisor import LIST_SECONDS
 from ._worker.worker import exit_if_forked
 
 PR_SET_PDEATHSIG = 1
@@ -105,8 +110,10 @@ def discard_unread_output() -> None:
 
 def flush_output() -> None:
     for stream in (sys.stdout, sys.stderr):
-        with contextlib.suppress(Exception):
+        try:
             stream.flush()
+        except Exception:
+            pass
 
 
 @contextlib.contextmanager
@@ -176,14 +183,14 @@ def run_jobs(app: App, parent: Parent, deadline: float, jobs: list[Any], max_mem
     times = parent.times
     previous = 0
     times[0] = time.monotonic()
-    for n, (serial, queue, message) in enumerate(jobs, 1):
+    for n, (serial, topic, message) in enumerate(jobs, 1):
         # The parent takes back the later jobs once the deadline has passed. Writing first and reading the clock
         # second guarantees that it sees every job that starts.
         slot[RUNNING] = serial
         if previous and time.monotonic() > deadline:
             slot[RUNNING] = -previous
             break
-        Process.job = job = ChildJob(queue, message, serial)
+        Process.job = job = ChildJob(topic, message, serial)
         outcome = perform(app, job, slot)
         times[n] = time.monotonic()
         if outcome is not ACK:
@@ -195,43 +202,86 @@ def run_jobs(app: App, parent: Parent, deadline: float, jobs: list[Any], max_mem
     return False
 
 
-def run_concurrently(app: App, parent: Parent, concurrency: int, max_memory: int) -> None:
+class Threads:
     """Each job has a thread for its hooks and its database connections. All coroutines run on one event loop."""
 
-    def run(index: int, serial: int, queue: str, message: dict[str, Any]) -> None:
+    def __init__(self, app: App, parent: Parent, concurrency: int, max_memory: int) -> None:
+        self._app, self._parent, self._concurrency, self._max_memory = app, parent, concurrency, max_memory
+        self._loop = event_loop.own_loop().loop
+        self._orders: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        self._unreported: deque[tuple[int, bool]] = deque()  # slots, each with whether its job ran or was dropped
+        self._next_report = 0.0
+        self._is_large = False
+
+    def serve(self) -> None:
+        async def beat() -> None:
+            (reader := threading.Thread(target=self._read, daemon=True)).start()
+            while reader.is_alive():
+                self._parent.slots[0][BEAT] = now_ms()
+                Programs.sample()
+                await asyncio.sleep(CHECK_SECONDS)
+
+        event_loop.share_while(beat())
+
+    def _read(self) -> None:
+        pool, threads = ThreadPoolExecutor(self._concurrency, "drmq-job"), 0
         try:
-            parent.slots[index][RUNNING] = serial
-            begin = time.monotonic()
-            current.set(job := ChildJob(queue, message, serial))
-            discard_unread_output()
-            outcome = perform(app, job, parent.slots[index])
-            flush_output()
-            is_large = max_memory > 0 and resident_bytes() > max_memory
-            parent.send("outcome", serial, outcome, job._result, job._follow_up, is_large, begin, time.monotonic())
+            while True:
+                load, orders = self._parent.connection.recv()
+                discard_unread_output()
+                for order in orders:
+                    self._orders.put(order)
+                while threads < min(load, self._concurrency):
+                    pool.submit(self._work)
+                    threads += 1
+        except EOFError, OSError:
+            pass
+        finally:
+            for _ in range(threads):
+                self._orders.put(None)
+
+    def _work(self) -> None:
+        try:
+            while order := self._orders.get():
+                if "django.db" in sys.modules:  # as in a request, what a job sets in a context variable ends with it
+                    event_loop.lend_to_asgiref(self._loop)
+                    contextvars.copy_context().run(self._run, *order)
+                else:
+                    self._run(*order)
+                if self._unreported and (self._orders.empty() or time.monotonic() > self._next_report):
+                    self._report()
         except BaseException:
             log.exception("Cannot report the outcome of a job")
-            kill_family(parent.pid)
+            kill_family(self._parent.pid)
 
-    def read() -> None:
-        with contextlib.suppress(EOFError, OSError):
-            while order := parent.connection.recv():
-                if "django.db" in sys.modules:  # this makes async_to_sync use the shared loop
-                    wrap = importlib.import_module("asgiref.sync").sync_to_async
-                    asyncio.run_coroutine_threadsafe(wrap(run, thread_sensitive=False, executor=pool)(*order), loop)
-                else:
-                    pool.submit(run, *order)
+    def _run(self, index: int, start_by: float, serial: int, topic: str, message: dict[str, Any]) -> None:
+        slot = self._parent.slots[index]
+        slot[BEGAN] = time.monotonic_ns()
+        slot[RUNNING] = serial  # this comes before the check of the time, as in run_jobs
+        if time.monotonic() > start_by or (self._is_large and start_by < math.inf):
+            slot[RUNNING] = 0
+            return self._unreported.append((index, False))
+        current.set(job := ChildJob(topic, message, serial))
+        outcome = perform(self._app, job, slot)
+        flush_output()
+        slot[ENDED] = time.monotonic_ns()
+        if self._max_memory and resident_bytes() > self._max_memory:
+            self._is_large = True
+        if outcome is ACK and not self._is_large:
+            slot[RUNNING] = -serial
+            self._unreported.append((index, True))
+        else:
+            self._parent.send("outcome", index, outcome, job._result, job._follow_up, self._is_large)
 
-    async def beat() -> None:
-        reader.start()
-        while reader.is_alive():
-            parent.slots[0][BEAT] = now_ms()
-            Programs.sample()
-            await asyncio.sleep(CHECK_SECONDS)
-
-    loop = event_loop.own_loop().loop
-    pool = ThreadPoolExecutor(concurrency, "drmq-job")
-    reader = threading.Thread(target=read, daemon=True)
-    event_loop.share_while(beat())
+    def _report(self) -> None:
+        """Without this message, the parent would find the jobs that have succeeded only at its next check."""
+        self._next_report = time.monotonic() + LIST_SECONDS / 2
+        succeeded, dropped = list[int](), list[int]()
+        with contextlib.suppress(IndexError):
+            while True:
+                index, has_run = self._unreported.popleft()
+                (succeeded if has_run else dropped).append(index)
+        self._parent.send("done", succeeded, dropped)
 
 
 def main(fd: int, board_fd: int, index: int, times_fd: int) -> None:
@@ -260,7 +310,7 @@ def main(fd: int, board_fd: int, index: int, times_fd: int) -> None:
         address = gateway.url, gateway.token, gateway.ca
         parent.send("ready", app._schedules, address, *source, policies, default, bool(app._outbox))
         if concurrency > 1:
-            return run_concurrently(app, parent, concurrency, max_memory)
+            return Threads(app, parent, concurrency, max_memory).serve()
         while True:
             deadline, jobs = parent.connection.recv()
             discard_unread_output()

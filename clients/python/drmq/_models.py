@@ -291,7 +291,7 @@ class Parameters:
             self.batch = Typed(codec, get_args(first)[0])
         self.result = Typed(codec, resolve(signature.return_annotation, names))
         self._arguments = [*self._by_name.values(), self._other_args, self._other_kwargs]
-        self._is_plain = all(typed.is_plain for typed in self._arguments)
+        self.is_plain = all(typed.is_plain for typed in self._arguments)
 
     def explain(self, error: BaseException) -> None:
         """Extends the error of a handler that seems to have expected the dict that was sent."""
@@ -301,12 +301,12 @@ class Parameters:
                 error.args = (f"{error}. A dict was converted to {min(names)}, as annotated. {KEEP_DICTS}",)
 
     def pack(self, args: Sequence[Any], kwargs: dict[str, Any], first: int) -> tuple[Any, Any]:
-        if self._is_plain:
+        if self.is_plain:
             return self._codec.pack(args), kwargs and self._codec.pack(kwargs)
         return self._convert(Typed.pack, args, kwargs, first)
 
     def unpack(self, args: Sequence[Any], kwargs: dict[str, Any], first: int) -> tuple[Any, Any]:
-        if self._is_plain:
+        if self.is_plain:
             return self._codec.unpack(args), self._codec.unpack(kwargs)
         if not isinstance(kwargs, dict):
             raise InvalidValue("kwargs: expected an object")

@@ -44,8 +44,9 @@ from ._base.values import (
     encode,
     milliseconds,
 )
+from ._jobs import joining
 from ._jobs.job import Backoff, Job, Policy, Process, current
-from ._jobs.messages import BATCH_JOBS, Capturing, NewJob, batches, message_of, warn_of_replaced_task
+from ._jobs.messages import BATCH_JOBS, Capturing, Kind, NewJob, batches, message_of, warn_of_replaced_task
 from ._worker.source import Source
 from ._worker.worker import Handler, Worker
 
@@ -352,6 +353,7 @@ class Queue:
         self._path = f"/topics/{quote(name, safe='')}"
         self._seconds = milliseconds("timeout", timeout) / 1000
         self._created_on: Gateway | None = None
+        self._size_limit: float | None = None  # see _largest_job
 
     def __repr__(self) -> str:
         return f"Queue({self.name!r})"
@@ -407,8 +409,20 @@ class Queue:
         return self.send_many([job])[0]
 
     async def send_async(self, data: Any, **options: Any) -> SentJob:
-        """Like `send`, for a coroutine."""
-        return await self._in_thread(lambda: self.send(data, **options))
+        """Like `send`, for a coroutine. The sends of one turn of the event loop share a request."""
+        return await self._send_async(self.name, NewJob(data, **options))
+
+    async def _send_async(self, name: str, job: NewJob) -> SentJob:
+        if not (kind := self._joinable_kind(job)):
+            return (await self._in_thread(lambda: self._send(name, [job])))[0]
+        with tracing.sending(name, self.name) as trace:
+            message = encode(message_of(job, kind.has_ids, self._result_group, trace))
+            return self._sent(job, await joining.send_on_loop(self, kind, message, job.key, self._own_gateway.url))
+
+    def _joinable_kind(self, job: NewJob) -> Kind | None:
+        if Capturing.gateway or (job.until_finished and job.expires is not None):  # the brokers reject the latter
+            return None
+        return Kind(job.id is not None, job.until_finished, job.replace)
 
     async def _in_thread[T](self, function: Callable[[], T]) -> T:
         return await threads.in_thread(function, self._own_gateway.url)
@@ -427,41 +441,52 @@ class Queue:
         return self._send(self.name, [job if isinstance(job, NewJob) else NewJob(job) for job in jobs])
 
     def _send(self, name: str, new: list[NewJob]) -> list[SentJob]:
-        # Ordinary ids make a request safe to repeat. Any other request needs an idempotency key.
         has_ids = any(job.id is not None for job in new)
-        sent: list[SentJob] = []
         results: list[dict[str, Any]] = []
         with tracing.sending(name, self.name) as trace:
-            # The jobs of a request must agree in the options until_finished and replace.
             requests = [
-                ("?dedup_until=finished" if until_finished else "", replace, batch)
-                for (until_finished, replace), jobs in itertools.groupby(new, lambda j: (j.until_finished, j.replace))
+                (kind, batch)
+                for kind, jobs in itertools.groupby(new, lambda job: (has_ids, job.until_finished, job.replace))
                 for batch in batches([encode(message_of(job, has_ids, self._result_group, trace)) for job in jobs])
             ]
-            for query, replace, batch in requests:
+            call = threads.this_thread.call
+            if call and call.outlives_caller and len(new) == 1 and (own := self._joinable_kind(new[0])):
+                return [self._sent(new[0], joining.send_in_thread(self, own, requests[0][1][0], new[0].key, call))]
+            for kind, batch in requests:
                 posted = 0
                 try:
                     self._create()
                     posted = len(batch)
-                    reply = self._post_jobs(batch, query, replace, has_ids)
+                    results += self._post_jobs(batch, Kind(*kind))["results"]
                 except GatewayError as error:
                     if len(new) > 1:
                         count_stored(error, results, posted, len(new), has_ids)
                     raise
-                results += reply["results"]
-                for r in reply["results"]:
-                    id = new[len(sent)].id if replace else None
-                    if r.get("replaced_other_task"):
-                        warn_of_replaced_task(self.name, id)
-                    sent.append(SentJob(self, f"{r['partition']}:{r['offset']}", "duplicate" in r, _replaces=id))
-        return sent
+        return list(map(self._sent, new, results, strict=True))
 
-    def _post_jobs(self, batch: list[str], query: str, replace: bool, has_ids: bool) -> dict[str, Any]:
-        path, body = f"{self._path}/produce{query}", f"[{','.join(batch)}]"
-        key = uuid.uuid4().hex if query or replace or not has_ids else None
-        # A gateway rejects ordinary ids with an idempotency key.
+    def _sent(self, job: NewJob, result: dict[str, Any]) -> SentJob:
+        id = job.id if job.replace else None
+        if result.get("replaced_other_task"):
+            warn_of_replaced_task(self.name, id)
+        return SentJob(self, f"{result['partition']}:{result['offset']}", "duplicate" in result, _replaces=id)
+
+    def _post_jobs(self, batch: list[str], kind: Kind) -> dict[str, Any]:
+        path = f"{self._path}/produce{'?dedup_until=finished' if kind.until_finished else ''}"
+        body = f"[{','.join(batch)}]"
+        # Ordinary ids make a request safe to repeat, and a gateway rejects them with an idempotency key.
+        key = uuid.uuid4().hex if kind.until_finished or kind.replace or not kind.has_ids else None
         headers = {} if key else {"Drmq-Send-Key": uuid.uuid4().hex}
         return self._produce(lambda more: self._request("POST", path, body, key, headers | more))
+
+    def _largest_job(self) -> float:
+        """Returns the queue's max-message-bytes. It is infinite if the queue has none, or if it cannot be read."""
+        if self._size_limit is None:
+            try:
+                usage = self._gateway.once("GET", f"{self._path}/usage", timeout=joining.LOOKUP_SECONDS)
+                self._size_limit = usage.get("max_message_bytes") or math.inf
+            except GatewayError as error:
+                self._size_limit = None if error.retriable else math.inf
+        return self._size_limit or math.inf
 
     def _chain(self, parent: Job, task: str | None, data: Any, options: Mapping[str, Any]) -> None:
         self._check_follows(parent._url_of and parent._url_of(parent.queue))

@@ -27,11 +27,11 @@ from ._base.values import (
 from ._batch import STARTER, Batch, OutboxBatch
 from ._jobs import event_loop
 from ._jobs.job import Policy, current, current_job
-from ._jobs.messages import Capturing, NewJob, message_of
+from ._jobs.messages import Capturing, NewJob, TaskData, message_of
 from ._jobs.signature import left_to_decorator, signature_of
 from ._models import InvalidValue, Parameters, Typed
 from ._outbox import alchemy, sending
-from ._queue import Queue, is_position
+from ._queue import Queue, SentJob, is_position
 from ._sent_task import SentTask
 lazy from ._app import App
 
@@ -132,14 +132,23 @@ class Task[**P, R]:
         return self._send([self._data(args, kwargs)])[0]
 
     async def send_async(self, /, *args: P.args, **kwargs: P.kwargs) -> SentTask[R]:
-        """Like `send`. Cancelling it ends the retries, but its first attempt may still store the job."""
+        """Like `send`. The sends of one turn of the event loop share a request.
+
+        Cancelling it ends the retries, unless other sends still wait for that request. The job may be stored anyway.
+        """
         connection = self._options.get("connection")
         if sending.is_async(connection) and not any(map(inspect.iscoroutinefunction, self.app._before_send)):
             sent, statements = self._rows([self._data(args, kwargs)])
             await sending.insert_async(connection, self.queue, statements)
             return sent[0]
         data = self._data(args, kwargs)
-        return (await self._in_thread(lambda task: task._send([data])))[0]
+        if self.app._before_send or self.app._follows_transactions or self._connection() is not None:  # these can block
+            return (await self._in_thread(lambda task: task._send([data])))[0]
+        queue = self._destination()
+        task = self._sent(await queue._send_async(self.name, NewJob(data, **self._send_options())))
+        if task.duplicate and "id" in self._options:
+            await queue._in_thread(lambda: self._check_duplicate(task))
+        return task
 
     async def send_many_async[T](self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
         """Like `send_many`, for a coroutine."""
@@ -285,7 +294,7 @@ class Task[**P, R]:
         if Capturing.gateway:
             Capturing.gateway.tasks[self.name] = self
         args, kwargs = self._parameters.pack(args, kwargs, len(before))
-        return {"task": self.name, "args": args, "kwargs": kwargs} if kwargs else {"task": self.name, "args": args}
+        return TaskData(task=self.name, args=args, kwargs=kwargs) if kwargs else TaskData(task=self.name, args=args)
 
     @property
     def _parameters(self) -> Parameters:
@@ -366,26 +375,34 @@ class Task[**P, R]:
             return [replace(row, _commit=commit) for row in rows] if self.app._follows_transactions else rows
         options = self._send_options()
         new = [NewJob(data, **options) for data in jobs]
-        self.app.queue(self.queue)._has_tasks = lambda: True  # without QUEUES, Django's app cannot know that
+        queue = self._destination()
         if self._waits_for_commit():
             return self.app._send_after_commit(replace(self.job("0:0"), _task=self.name), self.name, new)
-        sent = self.app.queue(self.queue)._send(self.name, new)
-        codec = self._result
-        tasks: list[SentTask[R]] = [
-            SentTask(j.queue, j.id, j.duplicate, codec, self.name if j.duplicate else None, _replaces=j._replaces)
-            for j in sent
-        ]
+        tasks = list(map(self._sent, queue._send(self.name, new)))
+        if "id" in options:
+            self._check_duplicate(tasks[0])
+        return tasks
+
+    def _destination(self) -> Queue:
+        queue = self.app.queue(self.queue)
+        queue._has_tasks = lambda: True  # without QUEUES, Django's app cannot know that
+        return queue
+
+    def _sent(self, job: SentJob) -> SentTask[R]:
+        name = self.name if job.duplicate else None
+        return SentTask(job.queue, job.id, job.duplicate, self._result, name, _replaces=job._replaces)
+
+    def _check_duplicate(self, sent: SentTask[R]) -> None:
         # The send has succeeded, so a failure of this check must not look like its own.
         with contextlib.suppress(GatewayError):
-            if "id" in options and (other := tasks[0]._other_task(tasks[0].queue._seconds)):
+            if other := sent._other_task(sent.queue._seconds):
                 log.warning(
                     "Task %s was not sent, because task %s has used the id %r. To keep them apart, remove "
                     "ids_per_task=False from the App",
                     self.name,
                     other,
-                    options["id"],
+                    self._options["id"],
                 )
-        return tasks
 
     def _upload(
         self, items: Iterable[Any], then: object, on_failure: object, fields: dict[str, Any], is_inline: bool = False

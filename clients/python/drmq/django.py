@@ -30,7 +30,7 @@ from ._batch import STARTER
 from ._jobs import event_loop
 from ._jobs.generators import checked
 from ._jobs.job import REASON_BYTES_MAX, Job, Policy, UnknownTask, current_job, encode_result
-from ._jobs.messages import Capturing, NewJob, message_of
+from ._jobs.messages import Capturing, NewJob, TaskData, message_of
 from ._jobs.soft_timeout import limited
 from ._outbox import sending
 from ._queue import JobInfo, Queue, SentJob
@@ -407,7 +407,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         self.validate_task(task)
         result = self._result(task, f"{label(task.queue_name)}-{uuid.uuid4().hex}", args, kwargs)
         pack, connection = self.app._codec.pack, db.connections[self._database]
-        data = {"task": task.module_path, "args": pack(result.args), "kwargs": pack(result.kwargs)}
+        data = TaskData(task=task.module_path, args=pack(result.args), kwargs=pack(result.kwargs))
         encode(data)  # this fails before the commit
         is_deferred, uses_outbox = connection.in_atomic_block, self.app._outbox
         if uses_outbox:

@@ -119,14 +119,15 @@ def failing(monkeypatch: pytest.MonkeyPatch) -> list[threading.Thread]:
 
 def test_an_outage_leaves_the_pool_free_and_cancelled_calls_end(drmq_node: TemporaryNode, failing: list[Any]) -> None:
     app = drmq.App("tasks", timeout=2 * WAIT)
-    task, queue = app.task(lambda: None), app.queue("tasks")
+    task, queue = app.task(lambda _: None), app.queue("tasks")
     job = queue.send("before")
     drmq_node.kill()
 
     async def main() -> None:
         asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
         calls: list[Any] = [job.cancel_async(), drmq.call_async(job.status), job.result_async(), queue.send_async(0)]
-        waiting = asyncio.gather(*calls, *(task.send_async() for _ in range(100)), return_exceptions=True)
+        calls += [task.send_many_async([1, 2]) for _ in range(100)]
+        waiting = asyncio.gather(*calls, *(task.send_async(0) for _ in range(100)), return_exceptions=True)
         await asyncio.wait_for(asyncio.to_thread(until, lambda: len(failing) == THREADS + 2), WAIT)
         waiting.cancel()
         with pytest.raises(asyncio.CancelledError):
@@ -139,11 +140,13 @@ def test_an_outage_leaves_the_pool_free_and_cancelled_calls_end(drmq_node: Tempo
 
 
 def test_the_wait_for_a_thread_counts_towards_the_timeout(drmq_node: TemporaryNode) -> None:
-    queue = drmq.Queue("tasks", timeout="2s")  # if each call had its own two seconds, they would take longer than WAIT
+    app = drmq.App("tasks", timeout="2s")  # if each call had its own two seconds, they would take longer than WAIT
+    task: Any = app.task(lambda _: None)
     drmq_node.kill()
 
     async def main() -> Any:
-        return await asyncio.wait_for(asyncio.gather(*map(queue.send_async, range(1600)), return_exceptions=True), WAIT)
+        sends = [task.send_many_async([1, 2]) for _ in range(1600)] + [task.send_async(0) for _ in range(1600)]
+        return await asyncio.wait_for(asyncio.gather(*sends, return_exceptions=True), WAIT)
 
     assert {type(error) for error in asyncio.run(main())} == {drmq.GatewayError}
 

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 import drmq
+from drmq._jobs.soft_timeout import limited
 from drmq.testing import TemporaryNode
 from support import until
 
@@ -81,6 +82,25 @@ def test_a_handler_can_clean_up_and_its_process_lives_on(start: Callable[..., ob
     if concurrency == 1:
         with pytest.raises(drmq.JobFailed, match="ran for longer than 1 s"):
             ignores.send().result(60)
+
+
+def test_jobs_share_one_thread_for_their_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    def spin() -> None:
+        until(lambda: False)
+
+    def start(thread: threading.Thread) -> None:
+        started.append(thread)
+        real(thread)
+
+    limited(int, 3_600_000)()
+    started, real = list[threading.Thread](), threading.Thread.start
+    monkeypatch.setattr(threading.Thread, "start", start)
+    for _ in range(100):
+        limited(int, 3_600_000)()
+    assert not started
+    for _ in range(2):  # the thread is waiting for a later deadline, and then for none
+        with pytest.raises(drmq.SoftTimeout):
+            limited(spin, 20)()
 
 
 @pytest.mark.parametrize("value", [0, "30min", "1h", "soon"])

@@ -42,6 +42,9 @@ function decodeTemporal(json: unknown): unknown {
   return Temporal[name as "Instant"].from(text);
 }
 
+/** Whether `decode` would only copy the value of this JSON. An escape could hide a tag. */
+export const hasNoTags = (text: string) => !text.includes("$type") && !text.includes("\\u00");
+
 export class Codec {
   readonly #encoders: [name: string, matches: (value: object) => boolean, encode: (value: never) => unknown][] = [
     // These checks also hold for the objects of another realm, which is where Jest runs tests.
@@ -82,10 +85,13 @@ export class Codec {
     if (Array.isArray(value)) return value.map((item) => this.encode(item, depth + 1));
     const prototype: object | null = Object.getPrototypeOf(value);
     if (prototype === null || Object.getPrototypeOf(prototype) === null) {
-      const entries = Object.entries(value).flatMap(([key, item]) =>
-        item === undefined ? [] : [[key, this.encode(item, depth + 1)]],
-      );
-      return "$type" in value ? { $type: "object", value: entries } : Object.fromEntries(entries);
+      const copy: Record<string, unknown> = { ...value };
+      for (const key of Object.keys(copy)) {
+        const item = copy[key];
+        if (item === undefined) delete copy[key];
+        else if (typeof item !== "string" && !Number.isFinite(item)) copy[key] = this.encode(item, depth + 1);
+      }
+      return "$type" in value ? { $type: "object", value: Object.entries(copy) } : copy;
     }
     for (const [name, matches, encode] of this.#encoders) {
       if (matches(value)) return { $type: name, value: this.encode(encode(value as never), depth + 1) };
@@ -101,7 +107,11 @@ export class Codec {
     if (typeof json !== "object" || json === null) return json;
     if (Array.isArray(json)) return json.map((item) => this.decode(item));
     if (!("$type" in json)) {
-      return Object.fromEntries(Object.entries(json).map(([key, item]) => [key, this.decode(item)]));
+      const copy: Record<string, unknown> = { ...json };
+      for (const key of Object.keys(copy)) {
+        if (typeof copy[key] === "object") copy[key] = this.decode(copy[key]);
+      }
+      return copy;
     }
     if ("temporal" in json) return decodeTemporal(json.temporal);
     const decode = this.#decoders.get(json.$type);

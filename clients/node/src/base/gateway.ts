@@ -14,6 +14,7 @@ import { withoutSecrets } from "./values.js";
 // The gateway gives up on the brokers after 10 s, and closes a connection that is idle for 75 s.
 export const RESPONSE_MS = 15_000;
 export const POLL_MS = 20_000;
+export const REQUEST_BYTES = 1 << 20;
 const IDLE_MS = 30_000;
 const CONNECT_MS = 3000; // if there is another gateway to try
 const PROBE_MS = 3000; // likewise: how often a waiting request checks that the gateway's machine is still there
@@ -32,6 +33,9 @@ export interface Call {
   /** Ends a long poll. Only the sending side is closed, so that a response that is on its way still arrives. */
   signal?: AbortSignal;
 }
+
+/** The errors of requests that were repeated, so that an earlier attempt may have taken effect. */
+export const repeated = new WeakSet<GatewayError>();
 
 /** Returns early if `signal` is aborted. */
 export async function backoff(failures: number, signal?: AbortSignal): Promise<void> {
@@ -277,6 +281,7 @@ export class Gateway {
       try {
         return await this.once<T>({ ...call, timeout: Math.min(RESPONSE_MS, ms + 5000) });
       } catch (error) {
+        if (failures > 0 && error instanceof GatewayError) repeated.add(error);
         if (!isRetriable(error) || performance.now() >= deadline) throw error;
       }
       await backoff(failures);

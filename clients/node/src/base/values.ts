@@ -137,12 +137,27 @@ function exactly(this: Record<string, unknown>, key: string, value: unknown): un
   throw new TypeError(`${lost}${place} cannot be written as JSON. Convert it to an array, a plain object or a string`);
 }
 
+/** Whether `exactly` would change nothing. This check is several times as fast as JSON.stringify with a replacer. */
+function isPlain(value: unknown, depth: number): boolean {
+  if (typeof value === "number") return Math.abs(value) <= Number.MAX_SAFE_INTEGER;
+  if (typeof value !== "object") return typeof value !== "bigint" && typeof value !== "function";
+  if (value === null) return true;
+  if (depth > 200 || "toJSON" in value || Symbol.toStringTag in value) return false;
+  if (Array.isArray(value)) return value.every((item) => isPlain(item, depth + 1));
+  if (Object.getPrototypeOf(value) !== Object.prototype) return false;
+  const items = Object.values(value);
+  return items.length > 0 ? items.every((item) => isPlain(item, depth + 1)) : !lostClass(value);
+}
+
 /** Like `encode`, for the data or the result of a job. It rejects a value whose content would be lost. */
-export const encodeData = (value: unknown): string => encode(value, exactly);
+export const encodeData = (value: unknown): string => encode(value, isPlain(value, 0) ? undefined : exactly);
+
+const LARGE_INTEGER = /(?:^|[:,[\s-])(?:9|\d\d)\d{15}/;
+const SIXTEEN_DIGITS = new RegExp("\\d".repeat(16)); // V8 searches for this pattern much faster
 
 /** Like JSON.parse, for the data or the result of a job. An integer that a number cannot hold becomes a BigInt. */
 export function parseData(text: string): unknown {
-  if (!/(?:^|[:,[\s-])\d{16}/.test(text)) return JSON.parse(text);
+  if (!SIXTEEN_DIGITS.test(text) || !LARGE_INTEGER.test(text)) return JSON.parse(text);
   return JSON.parse(text, (_, value: unknown, { source = "" }: { source?: string } = {}) =>
     !Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value,
   );

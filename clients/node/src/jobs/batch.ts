@@ -2,8 +2,9 @@
 // Sends batches, and reads their state and results. The gateway counts the jobs and sends the callback.
 import { setTimeout as sleep } from "node:timers/promises";
 import { DrmqError, GatewayError, PermanentFailure, ResultTimeout } from "../base/errors.js";
+import { REQUEST_BYTES } from "../base/gateway.js";
 import { decodeResult, decodeText, encode, milliseconds, takeBatch, unstored } from "../base/values.js";
-import { type Client, type NewMessage, REQUEST_BYTES, topicPath } from "./client.js";
+import { type Client, type NewMessage, topicPath } from "./client.js";
 import { type ResultReply, type SentJob, type WaitOptions, awaitEnd, cancelJobs } from "./results.js";
 
 export const SUMMARY_HEADER = "drmq-batch-summary";

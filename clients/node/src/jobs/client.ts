@@ -3,8 +3,8 @@
 import { randomUUID } from "node:crypto";
 import { resolve } from "node:path";
 import type { Codec } from "../base/codec.js";
-import { DrmqError, GatewayError, ignoring } from "../base/errors.js";
-import { type Address, type Call, Gateway } from "../base/gateway.js";
+import { DrmqError, GatewayError, ignoring, isRetriable } from "../base/errors.js";
+import { type Address, type Call, Gateway, REQUEST_BYTES } from "../base/gateway.js";
 import {
   DELAY_MS_MAX,
   type Duration,
@@ -23,11 +23,12 @@ import {
   takeBatch,
 } from "../base/values.js";
 import type { Performer, RunningJob } from "./job.js";
+import { Joiner, type Position, type Route } from "./joining.js";
 import type { Sent } from "./results.js";
 import { type Headers, traceHeaders } from "./trace.js";
 
-export const REQUEST_BYTES = 1 << 20;
 export const SOCKETS_MAX = 128;
+const LOOKUP_MS = 3000; // for a queue's size limit
 const LOOPBACK = /^https?:\/\/(127\.[\d.]+|localhost|\[::1\])([:/]|$)/;
 /** The gateways that drmq/testing is running for this process. */
 export const testUrls = new Set<string | undefined>();
@@ -130,7 +131,10 @@ const connect = (address: Address) => ({
   address,
   gateway: new Gateway(address, SOCKETS_MAX),
   created: new Map<string, Promise<void>>(),
+  sizeLimits: new Map<string, number>(),
 });
+/** The jobs of a request must agree in these options. */
+type Kind = { hasIds: boolean } & Pick<SendOptions, "untilFinished" | "replace">;
 export const topicPath = (topic: string) => `/topics/${encodeURIComponent(topic)}`;
 
 /** Returns an error that describes the whole call. The gateway counts only the `posted` jobs of the failed request. */
@@ -160,6 +164,12 @@ function withCount(
   });
 }
 
+function sentOf(topic: string, job: SendOptions, position: Position): Sent {
+  const { partition, offset, duplicate = false, replaced_other_task } = position;
+  if (replaced_other_task) process.emitWarning(replacedTaskWarning(topic, asText(job.id)));
+  return { id: `${partition}:${offset}`, duplicate, replaces: job.replace ? asText(job.id) : undefined };
+}
+
 export class Client {
   readonly group: string;
   longPolls = 0;
@@ -167,6 +177,7 @@ export class Client {
   readonly served = new Set<string>();
   /** The queues that are known to get tasks. A new one without a declared group gets a guessed one. */
   readonly taskQueues = new Set<string>();
+  readonly #joiner = new Joiner();
   readonly #resultGroup?: string;
   readonly timeout: number;
   readonly #own: ReturnType<typeof connect>;
@@ -290,16 +301,11 @@ export class Client {
   }
 
   async send(topic: string, jobs: readonly NewJob<unknown>[]): Promise<Sent[]> {
-    // Ordinary ids make a request safe to repeat, with a key of the send. Any other request needs an idempotency key.
+    if (jobs.length === 1 && !capturing.connection) return [await this.#sendJoined(topic, jobs[0])];
     const hasIds = jobs.some((job) => job.id !== undefined);
     const trace = traceHeaders();
-    const messages = jobs.map((job) => {
-      const message = this.message(job, trace, true);
-      if (hasIds) message.dedup_id ??= `drmq-auto-${randomUUID()}`; // this prefix keeps it from evicting real ids
-      return encode(message);
-    });
-    const sent: Sent[] = [];
-    const stored: object[] = [];
+    const messages = jobs.map((job) => encode(this.#sendable(job, hasIds, trace)));
+    const stored: Position[] = [];
     const fail = (posted: number) => (error: unknown) =>
       Promise.reject(
         error instanceof GatewayError && jobs.length > 1
@@ -307,41 +313,66 @@ export class Client {
           : error,
       );
     for (const run: string[] = []; messages.length > 0 || run.length > 0;) {
-      // The jobs of a request must agree in these options.
-      const { untilFinished, replace }: SendOptions = jobs[sent.length];
+      const { untilFinished, replace }: SendOptions = jobs[stored.length];
       if (run.length === 0) {
         const end = jobs.findIndex(
-          (job, i) => i > sent.length && (!job.untilFinished !== !untilFinished || !job.replace !== !replace),
+          (job, i) => i > stored.length && (!job.untilFinished !== !untilFinished || !job.replace !== !replace),
         );
-        for (const message of messages.splice(0, end < 0 ? Infinity : end - sent.length)) run.push(message);
+        for (const message of messages.splice(0, end < 0 ? Infinity : end - stored.length)) run.push(message);
       }
       await this.#create(topic).catch(fail(0));
-      const path = `${topicPath(topic)}/produce${untilFinished ? "?dedup_until=finished" : ""}`;
       const batch = takeBatch(run, REQUEST_BYTES, String);
-      const body = `[${batch.join()}]`;
-      const post = (headers?: Record<string, string>) =>
-        this.request<{
-          results: { partition: number; offset: number; duplicate?: true; replaced_other_task?: true }[];
-        }>({ method: "POST", path, body, headers });
-      const key = { [hasIds && !untilFinished && !replace ? "Drmq-Send-Key" : "Idempotency-Key"]: randomUUID() };
-      const { results } = await this.produce(topic, (more) => post({ ...key, ...more }), this.timeout).catch(
-        fail(batch.length),
-      );
-      stored.push(...results);
-      for (const [i, result] of results.entries()) {
-        if (result.replaced_other_task) {
-          process.emitWarning(replacedTaskWarning(topic, asText(jobs[sent.length + i].id)));
-        }
-      }
-      for (const { partition, offset, duplicate = false } of results) {
-        sent.push({
-          id: `${partition}:${offset}`,
-          duplicate,
-          replaces: replace ? asText(jobs[sent.length].id) : undefined,
-        });
-      }
+      stored.push(...(await this.#post(topic, batch, { hasIds, untilFinished, replace }).catch(fail(batch.length))));
     }
-    return sent;
+    return stored.map((position, i) => sentOf(topic, jobs[i], position));
+  }
+
+  #sendable(job: NewJob<unknown>, hasIds: boolean, trace: Headers): NewMessage {
+    const message = this.message(job, trace, true);
+    if (hasIds) message.dedup_id ??= `drmq-auto-${randomUUID()}`; // this prefix keeps it from evicting real ids
+    return message;
+  }
+
+  async #sendJoined(topic: string, job: NewJob<unknown>): Promise<Sent> {
+    const hasIds = job.id !== undefined;
+    const message = this.#sendable(job, hasIds, traceHeaders());
+    const { untilFinished, replace, expires } = job;
+    const route = (): Route => ({
+      hasIds,
+      create: () => this.#create(topic),
+      largestJob: () => this.#largestJob(topic),
+      forgetLargestJob: () => this.connection.sizeLimits.clear(),
+      post: (messages) => this.#post(topic, messages, { hasIds, untilFinished, replace }),
+    });
+    // The brokers reject a job with untilFinished and expires, so it is sent alone. A compacted queue rejects jobs
+    // without a key.
+    const kind = !untilFinished ? `${hasIds} ${!replace}` : expires === undefined ? "untilFinished" : randomUUID();
+    const name = `${kind} ${message.key === undefined} ${topic}`;
+    const position = await this.#joiner.send(name, route, encode(message), message.key);
+    return sentOf(topic, job, position);
+  }
+
+  async #post(topic: string, messages: string[], { hasIds, untilFinished, replace }: Kind): Promise<Position[]> {
+    const path = `${topicPath(topic)}/produce${untilFinished ? "?dedup_until=finished" : ""}`;
+    const body = `[${messages.join()}]`;
+    // Ordinary ids make a request safe to repeat, with a key of the send. Any other request needs an idempotency key.
+    const key = { [hasIds && !untilFinished && !replace ? "Drmq-Send-Key" : "Idempotency-Key"]: randomUUID() };
+    const post = (more?: Record<string, string>) =>
+      this.request<{ results: Position[] }>({ method: "POST", path, body, headers: { ...key, ...more } });
+    return (await this.produce(topic, post, this.timeout)).results;
+  }
+
+  /** Returns the queue's max-message-bytes. It is infinite if the queue has none, or if it cannot be read. */
+  async #largestJob(topic: string): Promise<number> {
+    const { gateway, sizeLimits } = this.connection;
+    if (!sizeLimits.has(topic)) {
+      const call = { method: "GET", path: `${topicPath(topic)}/usage`, timeout: LOOKUP_MS };
+      await gateway.once<{ max_message_bytes: number | null }>(call).then(
+        (usage) => sizeLimits.set(topic, usage.max_message_bytes ?? Infinity),
+        (error: unknown) => isRetriable(error) || sizeLimits.set(topic, Infinity),
+      );
+    }
+    return sizeLimits.get(topic) ?? Infinity;
   }
 
   async schedule(

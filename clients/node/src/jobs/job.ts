@@ -299,6 +299,12 @@ export class RunningJob implements Job<unknown> {
     return this;
   }
 
+  /** A task has taken `data` for its arguments, so it is decoded again if it is needed. */
+  forgetData(): void {
+    const set = (value: unknown) => Object.defineProperty(this, "data", { value, writable: true }).data;
+    Object.defineProperty(this, "data", { get: () => set(parseData(this.message.value ?? "")), set });
+  }
+
   /** `convert` prepares the return value for JSON, if it is stored. */
   async run(handler: () => unknown, convert = (value: unknown) => value): Promise<Outcome> {
     try {

@@ -3,9 +3,9 @@
 import { createHash, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { GatewayError } from "../base/errors.js";
-import { backoff } from "../base/gateway.js";
+import { REQUEST_BYTES, backoff } from "../base/gateway.js";
 import { encode, withoutSecrets } from "../base/values.js";
-import { type Client, REQUEST_BYTES, topicPath, replacedTaskWarning } from "../jobs/client.js";
+import { type Client, topicPath, replacedTaskWarning } from "../jobs/client.js";
 import { otherTask } from "../jobs/results.js";
 import type { State } from "../worker/health.js";
 import { Election, FOLLOW_MS, REGISTER_MS, addSender, otherSenders, secret } from "./election.js";

@@ -2,21 +2,29 @@
 """The arguments and results of tasks as JSON. A value that JSON lacks becomes {"$type": NAME, "value": JSON}."""
 
 import base64
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import date, datetime
 from decimal import Decimal
+from types import NoneType
 from typing import Any
 from uuid import UUID
 
 TAG = "$type"
 MODEL = "drmq.model"  # see _models.py
 EXACT_INT_MAX = 2**53 - 1  # in JavaScript
+SCALARS = frozenset({str, float, bool, NoneType})  # those whose values are all sent as they are
+
+
+def has_no_tags(text: str) -> bool:
+    """Whether `unpack` would only copy the value of this JSON. An escape could hide a tag."""
+    return TAG not in text and "\\u00" not in text
 
 
 class Codec:
     def __init__(self, convert_dicts: bool | None = None) -> None:
         self.convert_dicts = convert_dicts  # see _models.py
         self._encoders: dict[type, tuple[str, Callable[[Any], object]]] = {}
+        self._converts_builtins = False  # whether one of JSON's own types is registered
         self._decoders: dict[str, Callable[[Any], object]] = {"object": dict, "bigint": int, MODEL: lambda x: x}
         self.register("datetime", datetime, datetime.isoformat, datetime.fromisoformat)
         self.register("date", date, date.isoformat, date.fromisoformat)
@@ -28,12 +36,38 @@ class Codec:
         if name in ("object", "bigint", MODEL):
             raise ValueError(f"The type name {name!r} is reserved")
         self._encoders[cls], self._decoders[name] = (name, encode), decode
+        self._converts_builtins |= cls in (*SCALARS, int, list, tuple, dict, object)
 
     def knows(self, cls: type) -> bool:
         return any(base in self._encoders for base in cls.__mro__)
 
-    def pack(self, value: object) -> object:
-        """Returns a value that consists only of JSON's types."""
+    def pack(self, value: Any) -> object:
+        """Returns a copy that consists only of JSON's types. Most values need no conversion, and are copied in C."""
+        if self._converts_builtins:
+            return self._convert(value)
+        if (cls := type(value)) is dict and TAG not in value:
+            for key in value:
+                if type(key) is not str:
+                    return self._convert(value)
+            copy, items = value.copy(), value.items()
+        elif cls is list or cls is tuple:
+            copy = list(value)
+            for item in copy:
+                if type(item) is not str:
+                    break
+            else:
+                return copy
+            items = enumerate(copy)
+        else:
+            return value if cls in SCALARS else self._convert(value)
+        for key, item in items:
+            if (cls := type(item)) is int and -EXACT_INT_MAX <= item <= EXACT_INT_MAX:
+                continue
+            if cls not in SCALARS:
+                copy[key] = self.pack(item)
+        return copy
+
+    def _convert(self, value: object) -> object:
         for cls in type(value).__mro__:
             if cls in self._encoders:
                 name, encode = self._encoders[cls]
@@ -57,12 +91,20 @@ class Codec:
         return {key: self.pack(item) for key, item in value.items()}
 
     def unpack(self, value: Any) -> Any:
+        """Takes what json.loads returns. The result shares no list or dict with it."""
+        items: Iterable[tuple[Any, Any]]
         if isinstance(value, list):
-            return [self.unpack(item) for item in value]
-        if not isinstance(value, dict):
+            items = enumerate(value)
+        elif not isinstance(value, dict):
             return value
-        if TAG not in value:
-            return {key: self.unpack(item) for key, item in value.items()}
-        if value[TAG] not in self._decoders:
+        elif TAG not in value:
+            items = value.items()
+        elif value[TAG] in self._decoders:
+            return self._decoders[value[TAG]](self.unpack(value["value"]))
+        else:
             raise LookupError(f"The type {value[TAG]!r} is unknown. Add it with App.register_type")
-        return self._decoders[value[TAG]](self.unpack(value["value"]))
+        copy = value.copy()
+        for key, item in items:
+            if (cls := type(item)) is dict or cls is list:
+                copy[key] = self.unpack(item)
+        return copy

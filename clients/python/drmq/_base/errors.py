@@ -17,6 +17,8 @@ class GatewayError(Error):
         retriable: Whether the same request may succeed later.
     """
 
+    _was_repeated = False  # so an earlier attempt may have taken effect
+
     def __init__(self, message: str, status: int = 0, problem: dict[str, Any] | None = None) -> None:
         super().__init__(message)
         self.status = status

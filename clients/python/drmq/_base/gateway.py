@@ -262,6 +262,7 @@ class Gateway:
                 left = deadline - time.monotonic()
                 if not error.retriable or (left <= 0 and failures + 1 >= len(self._endpoints)):
                     self._outage = str(error) if error.retriable else None
+                    error._was_repeated = failures > 0
                     raise
             pause(max(0, min(left, backoff(failures))))
             failures += 1

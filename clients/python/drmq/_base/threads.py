@@ -30,13 +30,28 @@ if hasattr(os, "register_at_fork"):
 class Call:
     """Connects a thread of a pool with the coroutine that waits for it."""
 
-    def __init__(self, outlives_caller: bool) -> None:
-        self.loop, self._begin = asyncio.get_running_loop(), time.monotonic()
+    def __init__(self, outlives_caller: bool, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop, self._begin = loop, time.monotonic()
+        self._droppable: Future[Any] | None = None  # if it may have to wait for a free thread
         self.outlives_caller, self.queued_seconds = outlives_caller, 0.0
         self.abandoned: Future[Any] = Future()
         self.requests: asyncio.Queue[tuple[Awaitable[Any], Future[Any]] | None] = asyncio.Queue()
 
-    def run[T](self, function: Callable[[], T]) -> T:
+    def submit[T](self, function: Callable[[], T], name: str) -> Future[T]:
+        pool = pools.get(name) or pools.setdefault(name, Pool())
+        must_start = self.outlives_caller and len(pool.unfinished) < THREADS
+        future = pool.executor.submit(contextvars.copy_context().run, self._run, function)
+        pool.unfinished.add(future)
+        future.add_done_callback(pool.unfinished.discard)
+        self._droppable = None if must_start else future
+        return future
+
+    def abandon(self) -> None:
+        self.abandoned.set_result(None)
+        if self._droppable:
+            self._droppable.cancel()
+
+    def _run[T](self, function: Callable[[], T]) -> T:
         this_thread.call, self.queued_seconds = self, time.monotonic() - self._begin
         try:
             return function()
@@ -97,11 +112,8 @@ async def in_thread[T](function: Callable[[], T], name: str) -> T:
 
     A cancelled call still makes its first attempt, unless it is waiting for a free thread or uses the outbox.
     """
-    pool, call = pools.get(name) or pools.setdefault(name, Pool()), Call(outlives_caller=name != DATABASE)
-    must_start = call.outlives_caller and len(pool.unfinished) < THREADS
-    future = pool.executor.submit(contextvars.copy_context().run, lambda: call.run(function))
-    pool.unfinished.add(future)
-    future.add_done_callback(pool.unfinished.discard)
+    call = Call(outlives_caller=name != DATABASE, loop=asyncio.get_running_loop())
+    future = call.submit(function, name)
     future.add_done_callback(lambda _: call.post(None))
     try:
         while request := await call.requests.get():
@@ -110,8 +122,8 @@ async def in_thread[T](function: Callable[[], T], name: str) -> T:
             except Exception as error:
                 request[1].set_exception(error)
     except BaseException as error:
-        call.abandoned.set_result(None)
-        if not must_start and not future.cancel() and name == DATABASE and isinstance(error, asyncio.CancelledError):
+        call.abandon()
+        if name == DATABASE and isinstance(error, asyncio.CancelledError):
             while not future.done():  # an insert must not follow the caller's rollback
                 await call.requests.get()
         raise

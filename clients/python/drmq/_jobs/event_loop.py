@@ -77,6 +77,12 @@ def share_while(value: Awaitable[None]) -> None:
     Process.loop = None
 
 
+def lend_to_asgiref(loop: asyncio.AbstractEventLoop) -> None:
+    """Makes async_to_sync use the loop when this thread calls it. It has no argument for that."""
+    caller = importlib.import_module("asgiref.sync").SyncToAsync.threadlocal
+    caller.main_event_loop, caller.main_event_loop_pid = loop, os.getpid()
+
+
 def run(value: Awaitable[Any]) -> Any:
     loop = this_thread.borrowed or Process.loop
     if "django.db" not in sys.modules:
@@ -88,11 +94,11 @@ def run(value: Awaitable[Any]) -> Any:
         return own_loop().loop.run_until_complete(value)
     if not loop:
         own_loop().move_to_background()
-    # async_to_sync keeps the ORM's calls in this thread, whose connections are checked. It has no argument for a loop.
+    # async_to_sync keeps the ORM's calls in this thread, whose connections are checked.
     asgiref = importlib.import_module("asgiref.sync")
     caller = vars(asgiref.SyncToAsync.threadlocal)
     before = caller.copy()  # a sender may be a view, whose thread has the loop of its server
-    caller.update(main_event_loop=loop or own_loop().loop, main_event_loop_pid=os.getpid())
+    lend_to_asgiref(loop or own_loop().loop)
     try:
         return asgiref.async_to_sync(awaited)(value)
     finally:

@@ -145,7 +145,6 @@ class Job:
         snoozes: The number of times that a handler has snoozed the job.
     """
 
-    data: Any
     _is_task = _ids_per_task = False
     _policy = GROUP_POLICY
     _deadline = 0.0  # of the lease; 0 once it is known to have ended
@@ -178,6 +177,14 @@ class Job:
         id = self._message.get("id") and f"id {encode(self._message['id'])}"
         names = ", ".join(filter(None, (task, id)))
         return f"{self.id} of queue {self.queue}" + (names and f" ({names})")
+
+    @functools.cached_property
+    def data(self) -> Any:
+        """It is decoded again if a task has taken the first copy for its arguments.
+
+        :meta private:
+        """
+        return json.loads(self._message.get("value") or "")
 
     @property
     def own_id(self) -> str | None:

@@ -6,7 +6,7 @@ import uuid
 from collections.abc import Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._base.log import log
 from .._base.values import (
@@ -63,8 +63,20 @@ class NewJob:
     max_wait: Duration | None = None
 
 
+class Kind(NamedTuple):
+    """The jobs of a request must agree in these options."""
+
+    has_ids: bool
+    until_finished: bool
+    replace: bool
+
+
+class TaskData(dict[str, Any]):
+    """The data of a task's job, which the codec has checked."""
+
+
 def check_keys(value: object) -> None:
-    """JSON would turn other keys into strings. The arguments of a task have none by now."""
+    """JSON would turn other keys into strings."""
     if isinstance(value, dict | frozendict):
         for key in value:
             if not isinstance(key, str):
@@ -79,7 +91,7 @@ def message_of(
     job: NewJob, needs_id: bool = False, group: str | None = None, trace: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
     message: dict[str, Any] = {"value": encode(job.data)}
-    if CONVERTED_KEY.search(message["value"]):
+    if type(job.data) is not TaskData and CONVERTED_KEY.search(message["value"]):
         check_keys(job.data)
     if job.until_finished and (job.id is None or not needs_id):
         raise ValueError("until_finished needs an id, and cannot be used in chains and batches")

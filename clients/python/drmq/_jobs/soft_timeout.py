@@ -9,13 +9,17 @@ import contextlib
 import ctypes
 import gc
 import inspect
+import math
+import os
+import queue
 import signal
 import sys
 import threading
 import time
 import types
+from collections import deque
 from collections.abc import Awaitable, Callable, Generator, Iterator
-from typing import Any
+from typing import Any, ClassVar
 
 from .._base.errors import SoftTimeout
 from .._base.log import log
@@ -40,6 +44,82 @@ def is_in(frame: types.FrameType | None, module: str, function: str) -> bool:
     return frame is not None and frame.f_code.co_name == function and frame.f_globals.get("__name__") == module
 
 
+class Timers:
+    """One thread waits for all deadlines of the process.
+
+    An exception can be raised anywhere in a job's thread, so that thread takes no lock that a later job needs.
+    """
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        self._deadlines: dict[Callable[[], None], float] = {}
+        self._earlier: queue.SimpleQueue[float] = queue.SimpleQueue()
+        self._next_check = math.inf  # only the timers' thread changes it
+        self._unstarted = threading.Lock()  # the first job takes it, and starts the thread
+
+    def add(self, seconds: float, action: Callable[[], None]) -> None:
+        if self._unstarted.acquire(blocking=False):
+            self._start()
+        self._deadlines[action] = deadline = time.monotonic() + seconds
+        if deadline < self._next_check:
+            self._earlier.put(deadline)
+
+    def cancel(self, action: Callable[[], None]) -> bool:
+        return self._deadlines.pop(action, None) is not None
+
+    def _start(self) -> None:
+        try:
+            threading.Thread(target=self._run, name="drmq-soft-timeouts", daemon=True).start()
+        except RuntimeError:
+            self._unstarted.release()
+            raise
+
+    def _run(self) -> None:
+        while True:
+            seconds = min(max(0, self._next_check - time.monotonic()), threading.TIMEOUT_MAX)
+            with contextlib.suppress(queue.Empty):
+                self._next_check = min(self._next_check, self._earlier.get(timeout=seconds))
+            if (now := time.monotonic()) < self._next_check:
+                continue
+            self._next_check = math.inf  # from here on, each new deadline is in the queue
+            for action, deadline in self._deadlines.copy().items():
+                if deadline > now:
+                    self._next_check = min(self._next_check, deadline)
+                elif self.cancel(action):
+                    try:
+                        threading.Thread(target=action, daemon=True).start()  # it can block
+                    except RuntimeError:  # the process may have no more threads
+                        action()
+
+
+timers = Timers()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=timers.reset)
+
+
+class Signal:
+    """It interrupts the main thread. Handlers may use SIGALRM themselves."""
+
+    number = 0  # 0 until it is handled
+    conditions: ClassVar[deque[tuple[JobThread, Callable[[], bool]]]] = deque()  # of the signals on their way
+
+    @classmethod
+    def handled(cls) -> int:
+        if not cls.number:
+            signal.signal(signal.SIGRTMAX - 1, cls._on_signal)
+            cls.number = signal.SIGRTMAX - 1
+        return cls.number
+
+    @classmethod
+    def _on_signal(cls, *_: object) -> None:
+        while cls.conditions:
+            thread, condition = cls.conditions.popleft()
+            if condition():
+                raise SoftInterrupt if thread.query() else SoftTimeout
+
+
 class JobThread:
     """The thread that has created this object.
 
@@ -47,11 +127,8 @@ class JobThread:
     """
 
     def __init__(self) -> None:
-        self.lock, self._id, self._signal = threading.Lock(), threading.get_ident(), 0
-        self._conditions: list[Callable[[], bool]] = []  # that of the signal which is on its way
-        if sys.platform == "linux" and threading.current_thread() is threading.main_thread():
-            self._signal = signal.SIGRTMAX - 1  # handlers may use SIGALRM themselves
-            signal.signal(self._signal, self._on_signal)
+        self.lock, self._id = threading.Lock(), threading.get_ident()
+        self._signal = Signal.handled() if sys.platform == "linux" and self._id == threading.main_thread().ident else 0
 
     def frames(self) -> Iterator[types.FrameType]:
         frame = sys._current_frames().get(self._id)
@@ -59,32 +136,26 @@ class JobThread:
             yield frame
             frame = frame.f_back
 
-    def _query(self) -> types.FrameType | None:
+    def query(self) -> types.FrameType | None:
         return next((frame for frame in self.frames() if is_in(frame, "psycopg.connection", "wait")), None)
 
-    def _on_signal(self, *_: object) -> None:
-        if self._conditions and self._conditions.pop()():
-            raise SoftInterrupt if self._query() else SoftTimeout
-
-    def interrupt_after(self, seconds: float, condition: Callable[[], bool]) -> threading.Timer:
-        timer = threading.Timer(min(seconds, threading.TIMEOUT_MAX), self._interrupt, [condition])
-        timer.daemon = True
-        with self.lock:
-            timer.start()
-        return timer
+    def interrupt_after(self, seconds: float, condition: Callable[[], bool]) -> Callable[[], None]:
+        """Returns the argument for `timers.cancel`."""
+        timers.add(seconds, action := lambda: self._interrupt(condition))
+        return action
 
     def _interrupt(self, condition: Callable[[], bool]) -> None:
         with self.lock:
-            query = self._query()
+            query = self.query()
             if not condition():
                 return
             if self._signal:
-                self._conditions.append(condition)
+                Signal.conditions.append((self, condition))
                 return signal.pthread_kill(self._id, self._signal)
             error = SoftInterrupt if query else SoftTimeout
             ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._id), ctypes.py_object(error))
         time.sleep(GRACE_SECONDS)
-        if query and query is self._query():  # psycopg's C code lets the exception in only when the query has ended
+        if query and query is self.query():  # psycopg's C code lets the exception in only when the query has ended
             connection = query.f_locals["self"]
             try:
                 getattr(connection, "cancel_safe", connection.cancel)()
@@ -122,7 +193,7 @@ def call(function: Callable[[], Any], seconds: float, thread: JobThread) -> Any:
     finally:
         with thread.lock:
             is_running = False
-        timer.cancel()  # an exception that is already on its way is raised here at the latest
+        timers.cancel(timer)  # an exception that is already on its way is raised here at the latest
 
 
 def awaited_call(value: object) -> dict[str, Any]:

@@ -26,8 +26,9 @@ from .family import kill_family, spawn
 
 LEASES_MAX = 1000  # in one request
 HEARTBEAT, EXTENDED_UNTIL = 0, 1  # the cells of a board, in milliseconds of the monotonic clock
-# The cells of a slot: its process, three serial numbers of jobs, and when the event loop of the process last ran.
-PID, RUNNING, LOST, STOP, BEAT = range(SLOT_CELLS := 5)
+# The cells of a slot: its process, three serial numbers of jobs, when the event loop of the process last ran, and the
+# times of its job in nanoseconds.
+PID, RUNNING, LOST, STOP, BEAT, BEGAN, ENDED = range(SLOT_CELLS := 7)
 
 type Lease = tuple[str, str, bool]  # its path, its token, and whether the start of its job is confirmed
 

@@ -6,6 +6,9 @@ ends with several jobs, and none is known to be the cause, all keep their attemp
 
 A job that passes its limit while the event loop is blocked may only have waited for another job. Once the loop runs
 again, it gets one short extension.
+
+While jobs are short, a child also gets spare ones, which wait for a thread. It starts none of them after a deadline,
+so the parent can take them back even from a child that is blocked. Their slots stay in use until it has dropped them.
 """
 
 import enum
@@ -14,13 +17,14 @@ import queue
 import signal
 import time
 from collections import deque
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._base.log import log
-from .._jobs.job import RELEASE, Job, Outcome
+from .._jobs.job import ACK, RELEASE, Job, Outcome
 from .family import has_programs, kill_family
-from .keeper import BEAT, LOST, RUNNING, STOP, now_ms
-from .supervisor import GRACE_SECONDS, IDLE_SECONDS, Child, Supervisor, WorkerDied
+from .keeper import BEAT, BEGAN, ENDED, LOST, RUNNING, STOP, now_ms
+from .leases import AHEAD_SECONDS
+from .supervisor import GRACE_SECONDS, IDLE_SECONDS, LIST_SECONDS, Child, Supervisor, WorkerDied
 
 BLOCKED_SECONDS = 1.0  # a child whose event loop has not run for this long gets no jobs
 HELD_UP_SECONDS = 0.5  # after this time, the loop counts as blocked for the time limits
@@ -32,13 +36,21 @@ class State(enum.Enum):
     KILLED = enum.auto()  # it was told to log its stacks, and is killed at the next check
 
 
+class Place(NamedTuple):
+    job: Job
+    slot: int
+    start_by: float  # infinite, unless the job is a spare one
+
+
 class SharedChild:
-    def __init__(self, child: Child, slots: list[memoryview]) -> None:
+    def __init__(self, child: Child, slots: list[memoryview], threads: int) -> None:
         self.child = child
         self.slots = slots
+        self.threads = threads
         self.free = list(range(len(slots)))
-        self.jobs: dict[int, tuple[Job, int]] = {}  # by serial number, with the index of the slot
-        self.unsent: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
+        self.places: dict[int, Place] = {}  # by slot
+        self.abandoned: set[int] = set()  # the slots of the jobs that were taken back
+        self.unsent: queue.SimpleQueue[list[Place] | None] = queue.SimpleQueue()
         self.state = State.SERVING
         self.has_leftovers = False  # programs that a stopped job has left running
         self.extended: dict[Job, float] = {}  # the end of each extension, which is infinite until it begins
@@ -46,35 +58,44 @@ class SharedChild:
         self.overdue: list[Job] = []  # those of them that it had when it was killed
         self.was_responsive = False  # at that time
         child.slot[BEAT] = now_ms()
+        for slot in slots:  # the previous child may have left abandoned ones
+            slot[RUNNING] = 0
 
     def blocked_seconds(self) -> float:
         return (now_ms() - self.child.slot[BEAT]) / 1000
 
     def is_open(self) -> bool:
-        is_reserved = len(self.jobs) == 1 and next(iter(self.jobs.values()))[0]._is_isolated
+        is_reserved = len(self.places) == 1 and next(iter(self.places.values())).job._is_isolated
         return self.state is State.SERVING and not is_reserved and self.blocked_seconds() < BLOCKED_SECONDS
 
     def retire(self) -> None:
         if self.state is State.SERVING:
             self.state = State.RETIRING
 
-    def started(self) -> list[Job]:
-        return [job for serial, (job, index) in self.jobs.items() if self.slots[index][RUNNING] == serial]
+    def in_state(self, sign: int) -> list[Place]:
+        """Returns the jobs that run for 1, those that have succeeded for -1, and the others for 0."""
+        return [place for place in self.places.values() if self.slots[place.slot][RUNNING] == sign * place.job._serial]
 
-    def add(self, job: Job) -> None:
-        self.jobs[job._serial] = (job, self.free.pop())
-        job._since = math.inf
-        self.unsent.put(job)
+    def add(self, job: Job) -> Place:
+        start_by = math.inf if len(self.places) < self.threads else time.monotonic() + AHEAD_SECONDS
+        place = Place(job, self.free.pop(), start_by)
+        self.places[place.slot] = place
+        self.child.jobs_done += 1
+        return place
 
-    def remove(self, job: Job) -> None:
-        self.free.append(index := self.jobs.pop(job._serial)[1])
-        self.extended.pop(job, None)
-        self.stopping.discard(job)
-        slot = self.slots[index]
+    def remove(self, place: Place) -> None:
+        del self.places[place.slot]
+        self.extended.pop(place.job, None)
+        self.stopping.discard(place.job)
+        slot = self.slots[place.slot]
         slot[RUNNING] = slot[LOST] = slot[STOP] = 0
+        if place.slot not in self.abandoned:
+            self.free.append(place.slot)
 
 
 class SharingSupervisor(Supervisor):
+    _spare_slots = 500
+
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._children: list[SharedChild] = []
@@ -84,35 +105,52 @@ class SharingSupervisor(Supervisor):
         while self._isolated and self._stopping.is_set():
             self._running -= 1
             self._settle(self._isolated.popleft(), RELEASE)
-        while self._waiting or self._isolated:
-            ready = (shared for shared in self._children if shared.free and shared.is_open())
-            if not (shared := min(ready, key=lambda shared: len(shared.jobs), default=None)):
-                break
-            if self._isolated and not shared.jobs:
-                job = self._isolated.popleft()
-            elif self._waiting:
-                job = self._waiting.popleft()
-                self._running = self._running + 1
-            else:
-                break
-            shared.add(job)
-            shared.child.jobs_done += 1
-            if shared.child.jobs_done >= self._max_jobs:
-                shared.retire()
+        if not self._waiting and not self._isolated:
+            return
+        lists = {shared: list[Place]() for shared in self._children if shared.is_open()}
+        ready = list(lists)
+        while ready and (self._waiting or self._isolated):
+            shared = min(ready, key=lambda shared: len(shared.places))
+            if job := self._next_job(shared):
+                lists[shared].append(shared.add(job))
+                if shared.child.jobs_done >= self._max_jobs:
+                    shared.retire()
+            if not job or job._is_isolated or shared.state is not State.SERVING:
+                ready.remove(shared)
+        for shared, places in lists.items():
+            if places:
+                shared.unsent.put(places)
+
+    def _next_job(self, shared: SharedChild) -> Job | None:
+        if self._isolated and not shared.places and shared.free:
+            return self._isolated.popleft()
+        if not self._waiting or not shared.free:
+            return None
+        if (spare := len(shared.places) + 1 - shared.threads) > 0:
+            fits = spare <= self._ahead and spare * self._job_seconds < shared.threads * LIST_SECONDS
+            # A job whose start is confirmed must start at once.
+            if not fits or shared.abandoned or self._waiting[0]._message.get("confirm"):
+                return None
+        self._running += 1
+        return self._waiting.popleft()
 
     def _watch(self, now: float) -> None:
         for shared in self._children:
-            started = shared.started()
+            self._acknowledge(shared, shared.in_state(-1))
+            late = [place for place in shared.in_state(0) if now > place.start_by]
+            shared.abandoned.update(place.slot for place in late)
+            self._take_back(shared, late)
+            started = shared.in_state(1)
             is_held_up = shared.blocked_seconds() > HELD_UP_SECONDS
-            for job in started:
-                slot = shared.slots[shared.jobs[job._serial][1]]
-                job._since = min(job._since, now)
+            for job, index, _ in started:
+                slot = shared.slots[index]
+                job._since = slot[BEGAN] / 1e9
                 if self._is_overdue(job, now):
                     self._expire(shared, job, now, is_held_up, len(started) > 1)
                 must_stop = job.cancelled or (job._stop_time <= now and shared.extended.get(job) != math.inf)
                 slot[LOST] = job._serial if job.lost else 0
                 slot[STOP] = job._serial if must_stop else 0
-            shared.stopping = {job for job in started if job._stop_time <= now}
+            shared.stopping = {job for job, _, _ in started if job._stop_time <= now}
             is_ignored = any(now > job._stop_time + GRACE_SECONDS for job in shared.stopping)
             is_stuck = not started and shared.blocked_seconds() > IDLE_SECONDS
             if shared.state is State.KILLED:
@@ -123,6 +161,7 @@ class SharingSupervisor(Supervisor):
                 shared.was_responsive = shared.blocked_seconds() < BLOCKED_SECONDS
                 shared.child.process.send_signal(signal.SIGQUIT)  # it has until the next call to log its stacks
         self._count_slots()
+        self._continue()
 
     def _expire(self, shared: SharedChild, job: Job, now: float, is_held_up: bool, is_shared: bool) -> None:
         """Deals with a job that is past its limit. A loop that stays blocked still has its child killed."""
@@ -136,17 +175,18 @@ class SharingSupervisor(Supervisor):
             job._stop_time = min(job._stop_time, now)
 
     def _count_running(self) -> int:
-        return sum(len(shared.jobs) for shared in self._children)
+        return sum(min(len(shared.places), shared.threads) for shared in self._children)
 
     def _count_slots(self) -> None:
         """The worker fetches no jobs for a child that would not take them."""
         before = self._concurrency
-        self._concurrency = sum(len(shared.slots if shared.is_open() else shared.jobs) for shared in self._children)
+        self._concurrency = sum(shared.threads if shared.is_open() else len(shared.places) for shared in self._children)
         if self._concurrency > before:
             self._has_room.notify_all()
 
     def _work(self, child: Child) -> None:
-        shared = SharedChild(child, self._board.slots[child.index :][: self._slots_per_child])
+        slots = self._board.slots[child.index :][: self._slots_per_child]
+        shared = SharedChild(child, slots, len(slots) - self._spare_slots)
         self._spawn(self._send_jobs, shared)
         with self._lock:
             self._children.append(shared)
@@ -156,52 +196,101 @@ class SharingSupervisor(Supervisor):
             while child.is_alive():
                 self._handle(shared, child.receive(0.1))
                 with self._lock:
-                    if not shared.jobs and (shared.state is not State.SERVING or self._stopping.is_set()):
+                    if not shared.places and (shared.state is not State.SERVING or self._stopping.is_set()):
                         break
         finally:
             with self._lock:
                 self._children.remove(shared)
             shared.unsent.put(None)
-            if shared.jobs or shared.state is State.KILLED or shared.has_leftovers or not child.is_alive():
+            if shared.places or shared.state is State.KILLED or shared.has_leftovers or not child.is_alive():
                 self._bury(shared, child.kill(0 if child.is_alive() else 1))
 
     def _send_jobs(self, shared: SharedChild) -> None:
         """It has its own thread, because it waits for the broker, and for a child that is blocked."""
-        while job := shared.unsent.get():
-            may_run = not job.lost and not job.cancelled and self._confirm_start(job)
-            with self._lock:
-                if not (entry := shared.jobs.get(job._serial)):
+        while places := shared.unsent.get():
+            orders = []
+            for place in places:
+                job, index, start_by = place
+                if not job.lost and not job.cancelled and self._confirm_start(job):
+                    orders.append((index, start_by, job._serial, job.queue, job._message))
+                    if job._message.get("confirm"):
+                        shared.child.send((len(shared.places), orders))
+                        orders = []
                     continue
-                if not may_run:
-                    self._finish(shared, job, RELEASE)
-                    continue
-            shared.child.send((entry[1], job._serial, job.queue, job._message))
+                with self._lock:
+                    if shared.places.get(index) is place:
+                        self._finish(shared, place, RELEASE)
+                    else:
+                        self._drop(shared, index)
+                    self._continue()
+            if orders:
+                shared.child.send((len(shared.places), orders))
 
     def _handle(self, shared: SharedChild, message: Any) -> None:
-        if not message or not (entry := shared.jobs.get(message[1])):
-            return
-        job = entry[0]
+        """A job that has succeeded may have been settled by `_watch`, and its slot may have another one by now."""
+        match message:
+            case ("done", succeeded, dropped):
+                with self._lock:
+                    indexes = (index for index in set(succeeded) if shared.slots[index][RUNNING] < 0)
+                    self._acknowledge(shared, [shared.places[index] for index in indexes])
+                    self._take_back(shared, [shared.places[index] for index in dropped if index in shared.places])
+                    for index in dropped:
+                        self._drop(shared, index)
+                    self._continue()
+            case ("progress", serial, progress):
+                with self._lock:
+                    for job, _, _ in shared.places.values():
+                        if job._serial == serial:
+                            job._progress = progress
+            case ("outcome", index, outcome, result, follow_up, is_large):
+                job = shared.places[index].job
+                job._result, job._follow_up = result, follow_up
+                self._end(shared, shared.places[index], outcome, is_large)
+
+    def _end(self, shared: SharedChild, place: Place, outcome: Outcome, is_large: bool) -> None:
         pid = shared.child.process.pid
-        if message[0] == "progress":
-            job._progress = message[2]
-            return
-        outcome, job._result, job._follow_up, is_large, job._began, job._ended = message[2:]
         if outcome == RELEASE:  # it has stopped on request, but the programs that it started may not have
-            outcome = RELEASE if job.cancelled else self._timed_out(job)
+            outcome = RELEASE if place.job.cancelled else self._timed_out(place.job)
             shared.has_leftovers = shared.has_leftovers or has_programs(pid)
         if is_large and shared.state is State.SERVING:
             log.info("Process %d uses more than --max-memory, and is replaced", pid)
         with self._lock:
             if is_large or shared.has_leftovers:
                 shared.retire()
-            self._ran(1, job._ended - job._began)
-            self._finish(shared, job, outcome)
+            self._acknowledge(shared, [place], outcome)
+            self._continue()
 
-    def _finish(self, shared: SharedChild, job: Job, outcome: Outcome) -> None:
-        shared.remove(job)
+    def _acknowledge(self, shared: SharedChild, places: list[Place], outcome: Outcome = ACK) -> None:
+        """Settles jobs that have run to their end."""
+        seconds = 0.0
+        for place in places:
+            job, slot = place.job, shared.slots[place.slot]
+            job._began, job._ended = slot[BEGAN] / 1e9, slot[ENDED] / 1e9
+            seconds += job._ended - job._began
+            self._finish(shared, place, outcome)
+        if places:
+            self._ran(len(places), seconds)
+
+    def _take_back(self, shared: SharedChild, places: list[Place]) -> None:
+        for place in sorted(places, key=lambda place: place.job._serial, reverse=True):
+            shared.remove(place)
+            shared.child.jobs_done -= 1
+            self._running -= 1
+            self._waiting.appendleft(place.job)
+
+    def _drop(self, shared: SharedChild, index: int) -> None:
+        """Notes that the child will no longer write to the slot."""
+        if index in shared.abandoned:
+            shared.abandoned.remove(index)
+            shared.free.append(index)
+
+    def _finish(self, shared: SharedChild, place: Place, outcome: Outcome) -> None:
+        shared.remove(place)
         self._running -= 1
-        self._settle(job, outcome)
-        self._dispatch()
+        self._settle(place.job, outcome)
+
+    def _continue(self) -> None:
+        self._advance()
         if self._room() > 0:
             self._has_room.notify_all()
 
@@ -210,26 +299,28 @@ class SharingSupervisor(Supervisor):
         while message := shared.child.receive(0):
             self._handle(shared, message)
         with self._lock:
-            started = shared.started()
+            self._acknowledge(shared, shared.in_state(-1))
+            self._take_back(shared, [place for place in shared.in_state(0) if not place.job._is_isolated])
+            started = [place.job for place in shared.in_state(1)]
             now = time.monotonic()
             if not started and not shared.has_leftovers and not self._stopping.is_set():
                 log.warning("An idle process %s, and is replaced", how)
-            for job, _ in list(shared.jobs.values()):
-                self._policy_of(job)
-                job._began = job._since if job._since < now else 0
+            for place in list(shared.places.values()):
+                self._policy_of(job := place.job)
+                job._began = shared.slots[place.slot][BEGAN] / 1e9 if job in started else 0
                 job._ended = now
                 if job.cancelled:
-                    self._finish(shared, job, RELEASE)
+                    self._finish(shared, place, RELEASE)
                 elif job in started and now > self._stop_deadline:
-                    self._finish(shared, job, self._interrupt(job))
+                    self._finish(shared, place, self._interrupt(job))
                 elif job in shared.overdue and (shared.was_responsive or started == [job]):
-                    self._finish(shared, job, self._timed_out(job))
+                    self._finish(shared, place, self._timed_out(job))
                 elif started == [job] and shared.state is not State.KILLED:
-                    self._finish(shared, job, job._outcome(WorkerDied(how, shared.child)))
+                    self._finish(shared, place, job._outcome(WorkerDied(how, shared.child)))
                 else:
-                    shared.remove(job)
+                    shared.remove(place)
                     self._put_back(job, how if job in started else None, shared.was_responsive)
-            self._advance()
+            self._continue()
 
     def _put_back(self, job: Job, how: str | None, is_cause_known: bool) -> None:
         if how:

@@ -167,6 +167,8 @@ class JobList:
 
 
 class Supervisor(LeaseHolder):
+    _spare_slots = 0  # of each child, for jobs that wait in it
+
     def __init__(
         self,
         target: str,
@@ -183,8 +185,8 @@ class Supervisor(LeaseHolder):
         self._settings = (target, queues, max_memory, concurrency)
         self._max_jobs = max_jobs or sys.maxsize
         self._processes = processes
-        self._slots_per_child = concurrency
-        self._board = Board.create(processes * concurrency)
+        self._slots_per_child = concurrency + self._spare_slots
+        self._board = Board.create(processes * self._slots_per_child)
         self._has_jobs = threading.Condition(self._lock)
         self._policies: dict[str, Policy] = {}
         self._is_loaded = False
