@@ -136,7 +136,6 @@ class Job:
     """A running job. The handler of a plain queue gets it as its argument, and a task from `current_job`.
 
     Attributes:
-        data: The job's value, decoded from JSON.
         queue: The name of the job's queue.
         id: The job's position, as PARTITION:OFFSET.
         key: The job's key, such as a customer. A queue can order or limit its jobs by key.
@@ -180,11 +179,8 @@ class Job:
 
     @functools.cached_property
     def data(self) -> Any:
-        """It is decoded again if a task has taken the first copy for its arguments.
-
-        :meta private:
-        """
-        return json.loads(self._message.get("value") or "")
+        """The job's value, decoded from JSON."""
+        return json.loads(self._message.get("value") or "")  # a task has taken the first copy for its arguments
 
     @property
     def own_id(self) -> str | None:
