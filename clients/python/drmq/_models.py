@@ -19,10 +19,10 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import date, datetime
 from decimal import Decimal
 from types import NoneType, SimpleNamespace, UnionType
-from typing import Any, get_args, get_origin
+from typing import Any, NamedTuple, get_args, get_origin
 from uuid import UUID
 
-from ._base.codec import MODEL, TAG, Codec
+from ._base.codec import EXACT_INT_MAX, MODEL, SCALARS, TAG, Codec
 from ._base.log import log
 from ._batch import Batch
 from ._jobs.signature import may_supply_arguments
@@ -32,6 +32,7 @@ RESULT = "the result"
 COLLECTIONS = (list, tuple, set, frozenset, abc.Sequence, abc.Iterable, abc.Collection)
 MAPPINGS = (dict, frozendict, abc.Mapping, abc.MutableMapping)
 FROM_TEXT: dict[type, Any] = {datetime: datetime.fromisoformat, date: date.fromisoformat, UUID: UUID, Decimal: Decimal}
+READ_AS_IS = SCALARS | {int}
 KEEP_DICTS = "To keep values as they were sent, use App(convert_dicts=False)"
 
 
@@ -101,15 +102,32 @@ def item_hints(cls: Any, args: tuple[Any, ...], count: int, path: str) -> list[A
     return list(args)
 
 
-@contextlib.contextmanager
-def blaming(path: str) -> Iterator[None]:
-    """Constructors and validators may raise any exception."""
-    try:
-        yield
-    except InvalidValue:
-        raise
-    except Exception as error:
-        raise InvalidValue(f"{path}: {error}") from error
+class blaming:
+    """Constructors and validators may raise any exception. A generator would cost more than most of them."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, Exception) and not isinstance(error, InvalidValue):
+            raise InvalidValue(f"{self._path}: {error}") from error
+
+
+class Shape(NamedTuple):
+    """What is known of a hint before any value is seen."""
+
+    hint: Any  # this keeps its identity in use
+    cls: Any
+    args: tuple[Any, ...]
+    is_model: bool  # unless it is registered
+    is_collection: bool
+
+
+def is_model(cls: Any) -> bool:
+    return isinstance(cls, type) and (dataclasses.is_dataclass(cls) or is_pydantic(cls))
 
 
 class Typed:
@@ -122,6 +140,8 @@ class Typed:
         self.is_plain = not self._has_model and not any(is_subclass(cls, enum.Enum) and len(cls) for cls in classes)
         self._keeps_dicts = self._has_model and codec.convert_dicts is False
         self._fields_of: dict[type, dict[str, Any]] = {}
+        self._late_of: dict[type, set[str]] = {}  # the fields that are no arguments of __init__
+        self._shapes: dict[int, Shape] = {}  # by the hint's identity, because equal unions can differ in their order
         self.converted: set[str] = set()  # the names of the classes that it has made from plain dicts
 
     def pack(self, value: object) -> object:
@@ -153,8 +173,13 @@ class Typed:
         self.converted |= {name}
 
     def _is_model(self, cls: Any) -> bool:
-        is_model = isinstance(cls, type) and (dataclasses.is_dataclass(cls) or is_pydantic(cls))
-        return is_model and not self.codec.knows(cls)
+        return is_model(cls) and not self.codec.knows(cls)
+
+    def _shape(self, hint: Any) -> Shape:
+        if not (shape := self._shapes.get(id(hint))):
+            cls, args = split(hint)
+            shape = self._shapes[id(hint)] = Shape(hint, cls, args, is_model(cls), cls in COLLECTIONS)
+        return shape
 
     def _fields(self, cls: Any) -> dict[str, Any]:
         if cls not in self._fields_of:
@@ -163,20 +188,24 @@ class Typed:
                 owner = next(base for base in reversed(cls.__mro__) if field in getattr(base, FIELDS, {}).values())
                 names = getattr(sys.modules.get(owner.__module__), "__dict__", {})
                 hints[field.name] = resolve(field.type, names, {owner.__name__: owner})
+            self._late_of[cls] = {field.name for field in dataclasses.fields(cls) if not field.init}
             self._fields_of[cls] = hints
         return self._fields_of[cls]
 
     def _pack(self, value: Any, hint: Any, path: str) -> object:
-        cls, args = split(hint)
+        if type(value) is hint and not self.codec.converts_builtins:
+            if hint in SCALARS or (hint is int and abs(value) <= EXACT_INT_MAX):
+                return value
+        _, cls, args, is_model, is_collection = self._shape(hint)
         if cls is UnionType:
-            *others, last = [member for member in args if fits(value, split(member)[0])] or [Any]
+            *others, last = [member for member in args if fits(value, self._shape(member).cls)] or [Any]
             for member in others:
                 with contextlib.suppress(TypeError):
                     return self._pack(value, member, path)
             return self._pack(value, last, path)
-        if type(value) is cls and self._is_model(cls):
+        if is_model and type(value) is cls and not self.codec.knows(cls):
             return {TAG: MODEL, "name": cls.__name__, "value": self._pack_fields(value, path)}
-        if cls in COLLECTIONS and isinstance(value, list | tuple | set | frozenset):
+        if is_collection and isinstance(value, (list, tuple, set, frozenset)):
             hints = item_hints(cls, args, len(value), path)
             return [self._pack(item, hints[i], f"{path}[{i}]") for i, item in enumerate(value)]
         if cls in MAPPINGS and args and isinstance(value, dict | frozendict):
@@ -188,7 +217,7 @@ class Typed:
             return self.codec.pack(value.value if is_enum else value)
 
     def _pack_fields(self, value: Any, path: str) -> object:
-        if not is_pydantic(cls := type(value)):
+        if (cls := type(value)) in self._fields_of or not is_pydantic(cls):
             return {key: self._pack(getattr(value, key), of, f"{path}.{key}") for key, of in self._fields(cls).items()}
         errors = []
         for by_alias in True, False:
@@ -204,16 +233,18 @@ class Typed:
         raise InvalidValue(f"{path}: this {cls.__name__} changes when it is sent as JSON, as a SecretStr does")
 
     def _unpack(self, value: Any, hint: Any, path: str) -> Any:
-        cls, args = split(hint)
+        if type(value) is hint and hint in READ_AS_IS:
+            return value
+        _, cls, args, is_model, is_collection = self._shape(hint)
         tag = value.get(TAG) if isinstance(value, dict) else None
         if cls is UnionType:
             return self._unpack_union(value, args, path)
-        if self._is_model(cls) and tag in (None, MODEL):
+        if is_model and tag in (None, MODEL) and not self.codec.knows(cls):
             model = self._build(cls, value.get("value") if tag else value, path)
             if not tag:
                 self._note_conversion(cls.__name__)
             return model
-        if cls in COLLECTIONS and isinstance(value, list):
+        if is_collection and isinstance(value, list):
             hints = item_hints(cls, args, len(value), path)
             items = [self._unpack(item, hints[i], f"{path}[{i}]") for i, item in enumerate(value)]
             return cls(items) if cls in (tuple, set, frozenset) else items
@@ -251,21 +282,21 @@ class Typed:
         raise errors[0] if len(errors) == 1 else InvalidValue("; or ".join(map(str, errors)))
 
     def _build(self, cls: Any, value: Any, path: str) -> Any:
-        if is_pydantic(cls):
+        if cls not in self._fields_of and is_pydantic(cls):
             fields = self.codec.unpack(value)
             with blaming(path):  # a strict model accepts dates as text only in JSON
                 return cls.model_validate_json(json.dumps(fields)) if fields == value else cls.model_validate(fields)
         if not isinstance(value, dict):
             raise InvalidValue(f"{path}: expected the fields of {cls.__name__}, not {value!r:.50}")
         hints = self._fields(cls)
-        if unknown := value.keys() - hints.keys():
-            raise InvalidValue(f"{path}: {cls.__name__} has no field {min(unknown)!r:.50}")
+        if not value.keys() <= hints.keys():
+            raise InvalidValue(f"{path}: {cls.__name__} has no field {min(value.keys() - hints.keys())!r:.50}")
         fields = {key: self._unpack(item, hints[key], f"{path}.{key}") for key, item in value.items()}
-        late = {field.name for field in dataclasses.fields(cls) if not field.init} & fields.keys()
+        late = {key: fields.pop(key) for key in self._late_of[cls] if key in fields}
         with blaming(path):
-            model = cls(**{key: item for key, item in fields.items() if key not in late})
-            for key in late:
-                object.__setattr__(model, key, fields[key])
+            model = cls(**fields)
+            for key, item in late.items():
+                object.__setattr__(model, key, item)
         return model
 
 

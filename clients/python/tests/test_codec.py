@@ -6,6 +6,7 @@ import json
 import random
 from collections import OrderedDict, namedtuple
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import Any
@@ -16,6 +17,7 @@ import pytest
 import drmq
 from drmq._base.codec import Codec
 from drmq._base.values import encode
+from drmq._models import Typed
 from drmq.testing import Capture
 
 
@@ -107,6 +109,38 @@ def test_the_codec_agrees_with_its_definition(registered: type | None) -> None:
                 assert outcome(reader.unpack, data) == outcome(unpack, reader, data)
             assert not containers(codec.unpack(data)) & containers(data)
     assert outcomes == {"rejected", True, False}
+
+
+@dataclass
+class Model:
+    number: int = 0
+    ratio: float = 0
+    texts: list[str] = field(default_factory=list)
+    either: bool | str | Model | None = None
+    counts: dict[str, int] = field(default_factory=dict)
+    late: Any = field(default=None, init=False)
+
+
+def test_a_model_is_converted_as_without_short_cuts(monkeypatch: pytest.MonkeyPatch) -> None:
+    def model() -> Model:
+        def mostly(usual: Any) -> Any:
+            return some(rng, 3) if rng.random() < 0.15 else usual
+
+        either = model() if rng.random() < 0.3 else rng.choice([True, "", None])
+        one = Model(mostly(2**53 - rng.randrange(2)), mostly(0.5), [mostly("a")], mostly(either), {"a": mostly(1)})
+        one.late = mostly(None)
+        return one
+
+    def trips() -> list[str]:
+        typed = Typed(codec, Model)
+        return [outcome(lambda one: (packed := typed.pack(one), typed.unpack(packed)), one) for one in models]
+
+    codec, rng = Codec(), random.Random(1)
+    models = [model() for _ in range(1000)]
+    fast = trips()
+    codec.converts_builtins = True
+    monkeypatch.setattr("drmq._models.READ_AS_IS", frozenset())
+    assert fast == trips() and 100 < fast.count("rejected") < 900
 
 
 @pytest.mark.parametrize("item", [0, b"tagged"])

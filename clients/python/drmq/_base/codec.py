@@ -24,7 +24,7 @@ class Codec:
     def __init__(self, convert_dicts: bool | None = None) -> None:
         self.convert_dicts = convert_dicts  # see _models.py
         self._encoders: dict[type, tuple[str, Callable[[Any], object]]] = {}
-        self._converts_builtins = False  # whether one of JSON's own types is registered
+        self.converts_builtins = False  # whether one of JSON's own types is registered
         self._decoders: dict[str, Callable[[Any], object]] = {"object": dict, "bigint": int, MODEL: lambda x: x}
         self.register("datetime", datetime, datetime.isoformat, datetime.fromisoformat)
         self.register("date", date, date.isoformat, date.fromisoformat)
@@ -36,14 +36,14 @@ class Codec:
         if name in ("object", "bigint", MODEL):
             raise ValueError(f"The type name {name!r} is reserved")
         self._encoders[cls], self._decoders[name] = (name, encode), decode
-        self._converts_builtins |= cls in (*SCALARS, int, list, tuple, dict, object)
+        self.converts_builtins |= cls in (*SCALARS, int, list, tuple, dict, object)
 
     def knows(self, cls: type) -> bool:
-        return any(base in self._encoders for base in cls.__mro__)
+        return not self._encoders.keys().isdisjoint(cls.__mro__)
 
     def pack(self, value: Any) -> object:
         """Returns a copy that consists only of JSON's types. Most values need no conversion, and are copied in C."""
-        if self._converts_builtins:
+        if self.converts_builtins:
             return self._convert(value)
         if (cls := type(value)) is dict and TAG not in value:
             for key in value:
