@@ -329,6 +329,7 @@ static int once_start(drmq_client *c,
         config.partitioner =
                 partitioner == DRMQ_PARTITIONER_CRC32 ? PARTITIONER_CRC32 : PARTITIONER_MURMUR2;
         config.ignores_keys = partitioner == DRMQ_PARTITIONER_ROUND_ROBIN;
+        config.topics = &c->topics;
         config.deadline_usec = client_deadline(c);
         if (!id_send_is_possible(&config))
                 return operation_publish(op, once_new(c->roster, &config, &op->once), ret);

@@ -10,6 +10,7 @@
 #include "base/text/senders.h"
 #include "base/text/parse.h"
 #include "batch/builder.h"
+#include "client/topic-cache.h"
 #include "proto/id-list.h"
 
 #define ONCE_BATCH_BYTES ((size_t) 256 << 10)
@@ -57,7 +58,9 @@ struct once {
         uint8_t *bytes;
         struct record_header *headers;
 
+        struct map *topics;
         struct place *places; /* by partition number */
+        uint64_t layout;      /* I3; 0 after the first response */
         uint32_t n_places;
         bool is_current;       /* the places come from the leader of shard 0 */
         uint32_t n_partitions; /* the count that the messages are placed by */
@@ -81,6 +84,11 @@ _printf_(3, 4) static void once_fail(struct once *o, int error, const char *form
         (void) vsnprintf(o->text, sizeof(o->text), format, ap);
         va_end(ap);
         o->result = error;
+}
+
+static void once_forget_topic(const struct once *o) {
+        if (o->topics)
+                topic_cache_forget(o->topics, o->topic);
 }
 
 static void once_fail_locally(struct once *o, int error) {
@@ -240,6 +248,7 @@ static void once_ask_metadata(struct once *o, bool is_current) {
         Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
         int r;
 
+        o->layout = 0;
         m.topic = &o->topic;
         m.n_topic = 1;
         m.create = !o->needs_topic;
@@ -308,7 +317,26 @@ static void once_on_metadata(struct once *o, const Drmq__Proto__MetadataResponse
         o->n_places = (uint32_t) t->n_partition;
         for (uint32_t i = 0; i < o->n_places; i++)
                 o->places[i] = (struct place){ t->partition[i]->id, t->partition[i]->shard };
+        if (o->topics && t->layout != 0 && streq(t->name, o->topic))
+                (void) topic_cache_put(o->topics, t); /* or the next send asks again */
         once_begin(o, o->n_places);
+}
+
+/* I3. Returns false if the metadata must be fetched. */
+static bool once_take_cached(struct once *o) {
+        const struct cached_topic *t = o->topics ? topic_cache_find(o->topics, o->topic) : nullptr;
+
+        o->places = t && t->layout != 0 ? new0(struct place, t->n) : nullptr;
+        if (!o->places)
+                return false;
+        for (const struct topic_place *p = t->places; p < t->places + t->n; p++) {
+                if (p->number >= t->n)
+                        return false;
+                o->places[p->number] = (struct place){ p->id, p->shard };
+        }
+        o->n_places = (uint32_t) t->n;
+        o->layout = t->layout;
+        return true;
 }
 
 /* ---- One shard's part ---- */
@@ -436,6 +464,7 @@ static void once_send(struct once *o, uint64_t shard) {
         key.takes_id = o->sorted[0]->is_free;
         key.until_finished = o->until_finished || key.takes_id;
         key.n_partitions = o->n_partitions;
+        key.layout = o->layout;
         key.is_placed = shard != o->places[0].shard;
         m.atomic = true;
         m.once = &key;
@@ -617,15 +646,25 @@ static void once_on_id(struct once *o, const Drmq__Proto__ProduceOnceResponse *m
 static void on_call_done(
         struct call *c, int r, const char *text, const ProtobufCMessage *answer, void *userdata) {
         struct once *o = userdata;
+        /* The rights to a deleted partition cannot be checked, and a relay cannot divide its ids. */
+        const bool is_outdated = c->code == DRMQ_ERROR_UNKNOWN_PARTITION ||
+                                 (o->layout != 0 && (c->code == DRMQ_ERROR_NOT_PERMITTED ||
+                                                     c->code == DRMQ_ERROR_MALFORMED));
+        const bool may_have_replaced = o->layout != 0 && o->replaces && c->in_doubt;
 
         c->sent_body = (struct slice){};
+        o->layout = 0;
+        if (r < 0)
+                once_forget_topic(o); /* I3 */
         if (r >= 0 && c->type == FRAME_METADATA)
                 once_on_metadata(o, (const void *) answer);
         else if (r >= 0 && o->is_id)
                 once_on_id(o, (const void *) answer);
         else if (r >= 0)
                 once_on_produced(o, (const void *) answer);
-        else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION && !o->is_current)
+        else if (is_outdated && may_have_replaced)
+                once_send(o, o->shard); /* only this shard would know the token */
+        else if (is_outdated && !o->is_current)
                 once_ask_metadata(o, /* is_current= */ true);
         else if (c->code == DRMQ_ERROR_UNKNOWN_PARTITION)
                 once_fail(o, -ENOENT, "topic \"%s\" was deleted", o->topic);
@@ -676,6 +715,8 @@ static void once_start(struct once *o, const struct once_config *config) {
                 o->items[i].max_wait_ms = config->max_waits_ms[i];
         if (r < 0)
                 once_fail_locally(o, r);
+        else if (once_take_cached(o))
+                once_begin(o, o->n_places);
         else
                 once_ask_metadata(o, /* is_current= */ false);
 }
@@ -688,6 +729,7 @@ int once_new(struct roster *c, const struct once_config *config, struct once **r
         if (!o)
                 return -ENOMEM;
         o->roster = c;
+        o->topics = config->topics;
         o->deadline_usec = config->deadline_usec;
         o->partitioner = config->partitioner;
         o->is_id = config->is_id;

@@ -25,11 +25,14 @@
  *
  *  I1  The placement of messages depends only on the key, the messages and the partition count.
  *  I2  Nothing is sent to another shard until the home has confirmed the partition count.
+ *  I3  The first request of a send that uses the cached topic carries its layout. If the leader has another, or anything else
+ *      fails, the topic leaves the cache.
  */
 
 #include "batch/partitioner.h"
 #include "client/producer.h"
 
+struct map;
 struct once;
 
 /* Where a redriven message died, and the partition of its dead letter. */
@@ -58,6 +61,7 @@ struct once_config {
         const uint64_t *max_waits_ms;
         struct once_origin origin; /* of the only message */
         const char *other_senders; /* optional: as in ProduceKey */
+        struct map *topics;        /* optional: a client/topic-cache.h, which is borrowed */
         usec_t deadline_usec;
         /* Optional. It is not called within once_new(), and must not free the request. */
         void (*on_done)(void *userdata);

@@ -53,6 +53,7 @@ struct cached_topic *topic_cache_put(struct map *cache, const Drmq__Proto__Topic
         t->name = mem_strdup(topic->name);
         if (!t->name)
                 return mem_free(t);
+        t->layout = topic->layout;
         t->n = topic->n_partition;
         for (size_t i = 0; i < t->n; i++) {
                 const Drmq__Proto__Partition *p = topic->partition[i];

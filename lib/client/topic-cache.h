@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The partitions of the topics that a client receives from. An entry has no expiry: a leader rejects a request that
- * rests on an outdated one. */
+/* The partitions of the topics that a client receives from, or sends to with a key. An entry has no expiry: a leader rejects
+ * a request that rests on an outdated one. */
 
 #include "base/map.h"
 #include "base/time.h"
@@ -17,6 +17,7 @@ struct cached_topic {
         struct map_node node;
         char *name;
         usec_t received_usec; /* when messages last came; 0: none have */
+        uint64_t layout;      /* as in the metadata */
         size_t n;
         struct topic_place places[] _counted_by_(n); /* by shard, then by id */
 };

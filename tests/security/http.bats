@@ -288,6 +288,82 @@ is_sent() { call app GET "/topics/orders-2/batches/$1" && [ "$(jq -r .state "$re
         problem 401
 }
 
+@test "each request on a connection has the rights of its own credential, until that is revoked" {
+        local token connection other
+        add_user keeper
+        drmqctl acl allow keeper write --topic orders
+        token="Bearer $(drmqctl tokens create keeper)"
+        basic() { echo "Basic $(printf %s "$1" | base64 -w0)"; }
+        # ask STATUS [AUTHORIZATION]. A response ends with a newline.
+        ask() {
+                local status line
+                printf 'POST /topics/orders/produce HTTP/1.1\r\nHost: localhost\r\n%sContent-Length: 13\r\n\r\n{"value":"x"}' \
+                        "${2:+Authorization: $2$'\r\n'}" >&"$connection"
+                read -r -t 30 _ status _ <&"$connection"
+                until [[ ${line:-} == '{'* ]]; do read -r -t 30 line <&"$connection"; done
+                [ "$status" = "$1" ]
+        }
+        exec {connection}<>"/dev/tcp/127.0.0.1/${url##*:}"
+
+        for other in '401:' "401:$(basic 'keeper:the secret of keepe')" "401:$(basic 'keeper:the secret of keepers')" \
+                "403:$(basic 'nobody:the secret of nobody')"; do
+                ask 200 "$(basic 'keeper:the secret of keeper')"
+                ask "${other%%:*}" "${other#*:}"
+        done
+        ask 200 "$token"
+        ask 401 "${token%?}"
+        ask 200 "$token"
+        drmqctl acl revoke keeper write --topic orders
+        ask 403 "$token"
+        drmqctl acl allow keeper write --topic orders
+        ask 200 "$token"
+        drmqctl tokens revoke "$(drmqctl tokens list keeper | cut -f1)"
+        ask 401 "$token"
+        exec {connection}>&-
+}
+
+@test "sends with a key or an id fetch their topic once, and notice new partitions, a deletion and a lost right" {
+        local n=0 kind topic before
+        add_user once
+        lookups() { drmqctl metrics | awk '$1 == "drmq_requests_total{type=\"metadata\"}" { print $2 }'; }
+        # The key "d" belongs to the second of two partitions.
+        send() {
+                n=$((n + 1))
+                if [ "$kind" = key ]; then set -- -H "Idempotency-Key: $n" -d '{"key":"d","value":"x"}' "$@"; else
+                        set -- -d "{\"key\":\"d\",\"value\":\"x\",\"dedup_id\":\"$n\"}" "$@"
+                fi
+                call once POST "/topics/$topic/produce" "$@"
+        }
+
+        for kind in key id; do
+                topic=cached-$kind
+                drmqctl acl allow once write --topic "$topic"
+                drmqctl topics create "$topic" --partitions 1
+                send
+                before=$(lookups)
+                for _ in {1..8}; do send; done
+                replies 200 '.partition == 0 and .offset == 8'
+                (($(lookups) - before < 5))
+
+                drmqctl topics alter "$topic" --partitions 2
+                send
+                replies 200 '.partition == 1 and .offset == 0'
+                drmqctl topics delete "$topic" --yes
+                drmqctl topics create "$topic" --partitions 1
+                send
+                replies 200 '.partition == 0 and .offset == 0'
+                drmqctl acl revoke once write --topic "$topic"
+                send
+                problem 403
+                drmqctl acl allow once write --topic "$topic"
+                send
+                replies 200 '.offset == 1'
+                drmqctl topics delete "$topic" --yes
+                send -H 'Drmq-Needs-Topic: 1'
+                problem 404
+        done
+}
+
 @test "the live feed names only the caller's topics" {
         local out=$BATS_TEST_TMPDIR/live
         start_gateway_as other

@@ -14,6 +14,7 @@
 #include "drmqd/core/service/produce-step.h"
 #include "drmqd/core/service/service.h"
 #include "drmqd/core/service/produce-replace.h"
+#include "drmqd/core/service/topic-layout.h"
 
 /* A request that waits until its key is applied. */
 struct key_wait {
@@ -296,6 +297,12 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
         }
 
         id = q->once->topic_id;
+        if (q->once->layout != 0 && !topic_has_layout(metadata, id, q->once->layout)) {
+                request_fail(r,
+                             DRMQ_ERROR_UNKNOWN_PARTITION,
+                             "The topic has changed since the client fetched its metadata");
+                return nullptr;
+        }
         if (r->frame.table.size > 0 && state_topic_partition(metadata, id))
                 id = le64_get(rows[0].partition_id);
         if (!group_route(r, &id, 1, produce_judge, &s))

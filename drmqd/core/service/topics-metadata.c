@@ -7,6 +7,7 @@
 #include "drmqd/core/groups/redrive-owner.h"
 #include "drmqd/core/node/listeners.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/service/topic-layout.h"
 #include "drmqd/core/service/topics-internal.h"
 
 /* A partition takes at least so many bytes of an answer: two for itself, and two each for its id
@@ -164,6 +165,7 @@ static void metadata_add(struct metadata *m,
         }
 
         answer->created_ms = (uint64_t) t->created_ms;
+        answer->layout = topic_layout(broker_metadata_state(b), t);
         fill_settings(m, &t->policy.policy, answer);
         answer->partition = m->partition_pointers + m->n_partitions;
         answer->n_partition = t->n_partitions;
