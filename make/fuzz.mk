@@ -33,6 +33,7 @@ $(F)/fuzz-%: $(F)/obj/tests/fuzz/driver/plant.o $(F)/libdrmq-fuzz.a
 	$(call say,LINK)$(CLANG) $(our_ldflags) $(fuzz_flags) $(fuzz_link) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(libs)
 $(F)/fuzz-credential: $(F)/obj/drmq-gateway/backend/credential.o $(F)/obj/drmq-gateway/backend/packed-token.o
 $(F)/fuzz-cursor: $(F)/obj/drmq-gateway/api/cursor.o
+$(F)/fuzz-json-tree: $(F)/obj/drmq-gateway/server/json-tree.o
 $(F)/fuzz-lease-token: $(F)/obj/drmq-gateway/api/lease-token.o $(F)/obj/drmq-gateway/steps/build.o
 $(F)/fuzz-signature: $(F)/obj/drmq-gateway/backend/signature.o
 $(F)/fuzz-oidc: $(F)/obj/drmqd/oidc/token.o

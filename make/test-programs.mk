@@ -29,6 +29,7 @@ $(B)/tests/unit/tools/test-bench: $(call objects,drmq-bench/audit.c drmq-bench/s
 $(B)/tests/unit/tools/test-subscription: $(B)/obj/drmq-recv/read/subscription.o
 $(B)/tests/unit/tools/test-prefetch: $(B)/obj/drmq-recv/groups/prefetch.o
 $(B)/tests/unit/tools/test-pool: $(call objects,drmq-gateway/server/pool.c drmq-gateway/backend/credential.c drmq-gateway/backend/packed-token.c)
+$(B)/tests/unit/tools/test-json-tree $(B)/tests/fuzz/replay-json-tree: $(B)/obj/drmq-gateway/server/json-tree.o
 $(B)/tests/fuzz/replay-cursor: $(B)/obj/drmq-gateway/api/cursor.o
 $(B)/tests/unit/tools/test-lease-token $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/api/lease-token.o
 $(B)/tests/fuzz/replay-lease-token: $(B)/obj/drmq-gateway/steps/build.o
