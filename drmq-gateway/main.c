@@ -337,7 +337,7 @@ static int run(struct gateway *g) {
                 return r;
 
         (void) sd_notifyf(false, "READY=1\nSTATUS=Serving the brokers at %s", g->config.brokers);
-        r = sd_event_loop(g->event);
+        r = server_serve(g->server);
         if (!g->is_stopping)
                 begin_stop(g);
         return r < 0 ? log_error_errno(r, "The event loop failed: %m") : 0;

@@ -477,30 +477,31 @@ static const char *warning_of_results(const struct http_request *q) {
 
 static void reply_settled(struct http_request *q, const drmq_operation *op) {
         const json_t *list = json_object_get(q->json, "leases");
-        json_auto_t *cancelled = json_array();
-        json_t *stale, *problem;
+        json_auto_t *cancelled = nullptr;
+        json_t *stale = nullptr, *problem;
         bool has_stale = false;
+        struct writer w;
 
-        stale = json_array();
         for (size_t i = 0; i < json_array_size(list); i++)
                 if (drmq_operation_receipt_result(op, i) < 0) {
                         has_stale = true;
+                        stale = stale ?: json_array();
                         (void) json_array_append(stale, json_array_get(list, i));
-                } else if (operation_is_cancelled(op, i))
+                } else if (operation_is_cancelled(op, i)) {
+                        cancelled = cancelled ?: json_array();
                         (void) json_array_append(cancelled, json_array_get(list, i));
-        if (json_array_size(cancelled) == 0)
-                json_decref(TAKE_PTR(cancelled));
+                }
         if (!has_stale) {
-                json_decref(stale);
-                (void) http_reply_json(q,
-                                       200,
-                                       json_pack("{sI sO* ss*}",
-                                                 "count",
-                                                 (json_int_t) json_array_size(list),
-                                                 "cancelled",
-                                                 cancelled,
-                                                 "warning",
-                                                 warning_of_results(q) ?: operation_warning(op)));
+                writer_init_memory(&w);
+                writer_put_string(&w, "{\"count\":");
+                writer_put_uint(&w, json_array_size(list));
+                if (cancelled) {
+                        writer_put_string(&w, ",\"cancelled\":");
+                        writer_put_tree(&w, TAKE_PTR(cancelled));
+                }
+                put_notice(&w, ",\"warning\":", warning_of_results(q) ?: operation_warning(op));
+                writer_put_string(&w, "}\n");
+                (void) http_reply_writer(q, 200, "application/json", &w);
                 return;
         }
         problem = http_problem(409,

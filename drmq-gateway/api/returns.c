@@ -4,7 +4,6 @@
 #include "base/alloc.h"
 
 #include "drmq-gateway/api/returns.h"
-#include "drmq-gateway/server/server.h"
 
 struct pending {
         struct gateway *gateway;
@@ -15,8 +14,7 @@ struct pending {
 static void on_finished(void *userdata) {
         struct pending *p = userdata;
 
-        if (--p->gateway->n_returns == 0 && p->gateway->is_stopping)
-                server_kick(p->gateway->server); /* which may be waiting to exit */
+        p->gateway->n_returns--;
         drmq_operation_free(p->op);
         mem_free(p);
 }

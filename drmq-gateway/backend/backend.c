@@ -207,11 +207,14 @@ void backend_uncache(struct backend *b) {
 
 static int backend_new(struct backends *all, const struct credential *c, struct backend **ret) {
         struct backend *b = new (struct backend, 1);
+        size_t n_secret;
         int r;
 
         if (!b)
                 return -ENOMEM;
         *b = (struct backend){ .all = all, .n_refs = 1, .credential = *c };
+        n_secret = strlen(c->secret);
+        memset(b->credential.secret + n_secret, 0, sizeof(c->secret) - n_secret);
         list_init(&b->link);
         backlogs_init(&b->backlogs);
         list_init(&b->clients);
@@ -286,22 +289,26 @@ void backend_make_room(const struct backend *b) {
                 backend_uncache(n_own >= CACHED_PER_USER_MAX ? own : oldest[0]);
 }
 
-int backend_get(struct backends *all, const struct credential *credential, struct backend **ret) {
-        uint8_t digest[CREDENTIAL_DIGEST_BYTES];
-        struct backend *b;
+int backend_get(struct backends *all,
+                const struct credential *credential,
+                uint8_t digest[static CREDENTIAL_DIGEST_BYTES],
+                struct backend **ret) {
+        struct backend *b = find(all, digest);
         int r;
 
-        r = credential_digest(credential, digest);
-        if (r < 0)
-                return r;
-        b = find(all, digest);
+        if (!b || !credential_matches(credential, &b->credential)) {
+                r = credential_digest(credential, digest);
+                if (r < 0)
+                        return r;
+                b = find(all, digest);
+        }
         if (b && backend_is_denied(b))
                 backend_uncache(TAKE_PTR(b));
         if (!b) {
                 r = backend_new(all, credential, &b);
                 if (r < 0)
                         return r;
-                memcpy(b->digest, digest, sizeof(digest));
+                memcpy(b->digest, digest, sizeof(b->digest));
                 b->is_cached = true;
                 (void) map_insert(&all->cached, b->digest, &b->by_digest, NULL);
                 if (is_evictable(b))

@@ -58,9 +58,12 @@ static const struct sockaddr *address_of(const struct http_request *q) {
                 ->client_addr;
 }
 
-static const char *host_of(const struct http_request *q, char dest[static HOST_BYTES]) {
+static const char *host_of(const struct http_request *q) {
         const struct sockaddr *address = address_of(q);
+        char *dest = server_caller_memo(q)->host;
 
+        if (dest[0])
+                return dest;
         if (server_is_unix(q) ||
             getnameinfo(address,
                         address->sa_family == AF_INET ? sizeof(struct sockaddr_in)
@@ -103,7 +106,7 @@ static void set_address(const struct http_request *q, struct credential *c) {
                              : c->kind != CREDENTIAL_ANONYMOUS || http_header(q, "Upgrade"))
                 return;
         if (!is_proxied(q) && !server_is_unix(q))
-                (void) host_of(q, c->address);
+                memcpy(c->address, host_of(q), HOST_BYTES);
 }
 
 /* ---- The journal ---- */
@@ -156,9 +159,9 @@ audit(const struct http_request *q, const char *user, const char *host, const ch
 
 static usec_t *slot_of(usec_t *table, const char *host, const char *user) {
         char key[HOST_BYTES + CREDENTIAL_USER_MAX + 2];
-        const int n = snprintf(key, sizeof(key), "%s %s", host, user);
+        const char *end = stpcpy(stpcpy(stpcpy(key, host), " "), user);
 
-        return table + murmur2(key, (size_t) n) % THROTTLE_SLOTS;
+        return table + murmur2(key, (size_t) (end - key)) % THROTTLE_SLOTS;
 }
 
 /* An attempt is charged when it begins, so parallel attempts gain nothing. A success gets it back. */
@@ -225,7 +228,7 @@ static int adopt_signing_key(const struct login_attempt *l) {
         memcpy(credential.address, old->credential.address, sizeof(credential.address));
         auth_forget(&proof, sizeof(proof));
         backend_uncache(old);
-        r = backend_get(old->all, &credential, &b);
+        r = backend_get(old->all, &credential, (uint8_t[CREDENTIAL_DIGEST_BYTES]){}, &b);
         if (r < 0)
                 return r;
         /* If the cache was emptied meanwhile, another login may be in progress. */
@@ -324,30 +327,26 @@ static int start_login(struct backend *b, const char *host, usec_t timeout_usec)
 
 static int
 reject_signature(struct http_request *q, const struct key_proof *proof, const char *why) {
-        char host[HOST_BYTES];
-
         backend_release(q); /* it stays cached for the owner of the key */
-        audit(NULL, proof->scope, host_of(q, host), why);
+        audit(NULL, proof->scope, host_of(q), why);
         q->has_bad_signature = true;
         return http_fail(q, 401, "Login failed: %s", why);
 }
 
-/* @proof is given with an access key, and is NULL otherwise. */
+/* @proof is given with an access key, and is NULL otherwise. It sets the address of @credential. */
 static int log_in(struct http_request *q,
-                  const struct credential *credential,
+                  struct credential *credential,
                   const struct key_proof *proof,
                   int (*next)(struct http_request *q)) {
-        _cleanup_(credential_forget) struct credential placed = *credential;
-        char host[HOST_BYTES];
         struct backend *b;
         int r;
 
         /* Before the cache is consulted, or it would reveal which guess is right. */
-        if (credential->kind == CREDENTIAL_PASSWORD &&
-            throttle(q, host_of(q, host), credential) < 0)
+        if (credential->kind == CREDENTIAL_PASSWORD && throttle(q, host_of(q), credential) < 0)
                 return -EUSERS;
-        set_address(q, &placed);
-        r = backend_get(q->gateway->backends, &placed, &q->backend);
+        set_address(q, credential);
+        r = backend_get(
+                q->gateway->backends, credential, server_caller_memo(q)->digest, &q->backend);
         if (r < 0)
                 return http_fail_errno(q, r, NULL);
         b = q->backend;
@@ -356,7 +355,7 @@ static int log_in(struct http_request *q,
         if (b->is_verified || credential->kind == CREDENTIAL_ANONYMOUS)
                 return next(q);
 
-        if (!b->login && start_login(b, host_of(q, host), login_timeout(q)) < 0) {
+        if (!b->login && start_login(b, host_of(q), login_timeout(q)) < 0) {
                 (void) http_fail(q, 503, "Too many logins are in progress.");
                 backend_uncache(b);
                 return -EBUSY;
@@ -369,8 +368,10 @@ static int log_in(struct http_request *q,
 int caller_log_in(struct http_request *q,
                   const struct credential *credential,
                   int (*next)(struct http_request *q)) {
+        _cleanup_(credential_forget) struct credential placed = *credential;
+
         assert(credential->kind != CREDENTIAL_KEY);
-        return log_in(q, credential, /* proof= */ NULL, next);
+        return log_in(q, &placed, /* proof= */ NULL, next);
 }
 
 static enum MHD_Result add_field(void *userdata,
@@ -398,11 +399,12 @@ static int identify_by_signature(struct http_request *q, const char *authorizati
                 .body = q->body,
                 .body_size = q->body_size,
         };
-        struct credential credential = {};
+        struct credential credential;
         struct key_proof proof = {};
         const char *why;
         int r;
 
+        credential_init(&credential);
         (void) MHD_get_connection_values_n(
                 q->connection, MHD_HEADER_KIND | MHD_GET_ARGUMENT_KIND, add_field, &s);
         r = signature_read(&s, &proof, &why);
@@ -418,8 +420,9 @@ static int identify_by_signature(struct http_request *q, const char *authorizati
 
 /* The headers are ignored, because a webhook sender may have a use of its own for Authorization. */
 static int identify_by_url(struct http_request *q, const char *token) {
-        _cleanup_(credential_forget) struct credential credential = {};
+        _cleanup_(credential_forget) struct credential credential;
 
+        credential_init(&credential);
         q->has_url_token = true;
         if (!q->route->takes_url_token)
                 return http_fail(
@@ -428,7 +431,7 @@ static int identify_by_url(struct http_request *q, const char *token) {
                         "Only ingest, produce, consume and stream take a token in the URL. Use the Authorization header.");
         if (credential_from_token(token, &credential) < 0)
                 return http_fail(q, 401, "The query parameter \"token\" does not hold a token.");
-        return caller_log_in(q, &credential, routes_run);
+        return log_in(q, &credential, /* proof= */ nullptr, routes_run);
 }
 
 int caller_check_url_token(struct http_request *q) {
@@ -446,15 +449,16 @@ int caller_check_url_token(struct http_request *q) {
 int caller_identify(struct http_request *q) {
         const char *authorization = http_header(q, "Authorization");
         const char *cookies = http_header(q, "Cookie"), *token = http_query(q, "token");
-        _cleanup_(credential_forget) struct credential credential = {};
+        _cleanup_(credential_forget) struct credential credential;
 
+        credential_init(&credential);
         if (token)
                 return identify_by_url(q, token);
         if (q->route->takes_aws_credentials && signature_has_key(authorization))
                 return identify_by_signature(q, authorization);
         if (q->route->takes_aws_credentials &&
             credential_from_aws(authorization, http_header(q, "X-Amz-Security-Token"), &credential))
-                return caller_log_in(q, &credential, routes_run);
+                return log_in(q, &credential, /* proof= */ nullptr, routes_run);
         if (authorization && credential_from_authorization(authorization, &credential) < 0)
                 return http_fail(
                         q,
@@ -465,7 +469,7 @@ int caller_identify(struct http_request *q) {
         if (!authorization && cookies && !q->allowed_origin) {
                 q->has_session = credential_from_cookies(cookies, &credential) > 0;
                 if (!q->has_session)
-                        credential = (struct credential){};
+                        credential_init(&credential);
                 q->is_read_only = q->has_session && read_only_resolve(&credential);
         }
         if (q->is_read_only && !streq(q->route->method, "GET") &&
@@ -474,7 +478,7 @@ int caller_identify(struct http_request *q) {
                         q,
                         403,
                         "This session is read-only, because it began while the cluster had no quorum. Log in again to make changes.");
-        return caller_log_in(q, &credential, routes_run);
+        return log_in(q, &credential, /* proof= */ nullptr, routes_run);
 }
 
 void caller_guess(const struct http_request *q, char *name, size_t size) {
@@ -547,7 +551,6 @@ void caller_set_cookie(const struct http_request *q,
 void caller_finish(struct http_request *q) {
         struct backend *b = q->backend;
         const bool is_anonymous = b && b->credential.kind == CREDENTIAL_ANONYMOUS;
-        char host[HOST_BYTES];
 
         /* A shared cache does not know that a cookie or a token in the URL makes a response private. */
         if ((q->has_session || q->has_url_token) &&
@@ -556,7 +559,7 @@ void caller_finish(struct http_request *q) {
         if (q->has_url_token)
                 (void) MHD_add_response_header(q->response, "Referrer-Policy", "no-referrer");
         if (b && (is_anonymous ? q->status == 401 : q->status == 403 && b->is_verified))
-                audit(q, is_anonymous ? "anonymous" : b->name, host_of(q, host), "not permitted");
+                audit(q, is_anonymous ? "anonymous" : b->name, host_of(q), "not permitted");
         if (q->status != 401)
                 return;
 

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <errno.h>
 #include <jansson.h>
+#include <openssl/crypto.h>
 #include <openssl/sha.h>
 #include <string.h>
 #include <strings.h>
@@ -142,7 +143,7 @@ bool credential_from_aws(const char *authorization, const char *token, struct cr
             (strncmp(token, TOKEN_PREFIX, strlen(TOKEN_PREFIX)) != 0 &&
              !oidc_is_token(token, strlen(token))) ||
             set_token(ret, token, strlen(token)) < 0)
-                *ret = (struct credential){};
+                credential_init(ret);
         return true;
 }
 
@@ -166,9 +167,13 @@ int credential_from_json(const char *text, size_t n, struct credential *ret) {
         return set_password(ret, user, n_user, password, n_password);
 }
 
+/* The secret of an access key is the signature of one request. */
+static bool has_secret(const struct credential *c) {
+        return c->kind != CREDENTIAL_KEY && c->kind != CREDENTIAL_ANONYMOUS;
+}
+
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]) {
         unsigned char text[1 + sizeof(c->address) + sizeof(c->user) + sizeof(c->secret)], *end;
-        const bool has_secret = c->kind != CREDENTIAL_KEY && c->kind != CREDENTIAL_ANONYMOUS;
         bool is_done;
         size_t n;
 
@@ -176,15 +181,22 @@ int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_
         end = mempcpy(text + 1, c->address, strlen(c->address) + 1);
         end = mempcpy(end, c->user, strlen(c->user) + 1);
         n = (size_t) ((unsigned char *) mempcpy(
-                              end, c->secret, has_secret ? strlen(c->secret) : 0) -
+                              end, c->secret, has_secret(c) ? strlen(c->secret) : 0) -
                       text);
         is_done = SHA256(text, n, ret) != NULL;
         explicit_bzero(text, n);
         return is_done ? 0 : -ENOMEM;
 }
 
+bool credential_matches(const struct credential *c, const struct credential *known) {
+        return c->kind == known->kind && c->is_remote == known->is_remote &&
+               streq(c->address, known->address) && streq(c->user, known->user) &&
+               (!has_secret(c) ||
+                CRYPTO_memcmp(c->secret, known->secret, strlen(c->secret) + 1) == 0);
+}
+
 void credential_forget(struct credential *c) {
-        explicit_bzero(c->secret, sizeof(c->secret));
+        explicit_bzero(c->secret, strlen(c->secret));
 }
 
 static pthread_mutex_t ca_lock = PTHREAD_MUTEX_INITIALIZER;

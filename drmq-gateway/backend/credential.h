@@ -38,6 +38,13 @@ struct credential {
         char secret[CREDENTIAL_SECRET_MAX + 1];
 };
 
+/* Makes @c anonymous. Unlike "= {}", it does not clear the room for the longest token. */
+static inline void credential_init(struct credential *c) {
+        c->kind = CREDENTIAL_ANONYMOUS;
+        c->user[0] = c->address[0] = c->secret[0] = '\0';
+        c->is_remote = false;
+}
+
 /* The value of an Authorization header, Basic or Bearer. Return: 0; -EINVAL; -ENOMEM. */
 int credential_from_authorization(const char *text, struct credential *ret);
 /* Return: 0; -EINVAL. */
@@ -58,6 +65,9 @@ json_t *token_claims(const char *token);
 
 /* Equal only for equal credentials, or for access keys with the same scope, from the same place. Return: 0; -ENOMEM. */
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]);
+/* Whether the digests would be equal. The time does not depend on the secret of @known, whose array must end with zeroes. */
+bool credential_matches(const struct credential *c, const struct credential *known);
+/* Wipes the secret up to its NUL. Call it before a shorter secret replaces it, too. */
 void credential_forget(struct credential *c);
 
 /* Creates a client that has the rights of @c and no others, whatever the gateway's uid, certificate and

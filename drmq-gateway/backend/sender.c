@@ -46,6 +46,13 @@ static void finish(struct sender *s, struct produce *p) {
 
 /* ---- Producers ---- */
 
+static void complete(struct sender *s, struct produce *p);
+
+/* Whether complete() would call neither a producer nor its client, so that it needs no event of its own. */
+static bool only_replies(const struct sender *s, const struct produce *p) {
+        return p->error == 0 && p->first_error == 0 && !p->reply && p->outlet == s->shared;
+}
+
 static void on_delivery(void *userdata, const struct drmq_delivery *d) {
         struct outlet *o = userdata;
 
@@ -61,7 +68,11 @@ static void on_delivery(void *userdata, const struct drmq_delivery *d) {
                 p->n_stored += result->is_stored;
                 if (d->error < 0)
                         produce_set_error(p, d->error, d->text);
-                if (--p->n_pending == 0)
+                if (--p->n_pending > 0)
+                        continue;
+                if (only_replies(o->sender, p))
+                        complete(o->sender, p);
+                else
                         finish(o->sender, p);
         }
 }
@@ -241,6 +252,7 @@ static bool should_retry(const struct sender *s, const struct produce *p) {
 }
 
 static void complete(struct sender *s, struct produce *p) {
+        list_remove(&p->link);
         p->outlet = outlet_unref(p->outlet);
         if (!should_retry(s, p)) {
                 /* The topic has more partitions than the shared producer knows. */
@@ -262,7 +274,7 @@ static void complete(struct sender *s, struct produce *p) {
 static int work(struct sender *s) {
         LIST_FOREACH(&s->waiting, p, struct produce, link)
                 (void) try_send(s, p);
-        for (struct produce *p; (p = list_pop(&s->finished, struct produce, link));)
+        for (struct produce *p; (p = list_first(&s->finished, struct produce, link));)
                 complete(s, p);
         schedule_poll(s);
         return 0;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The areas of the API, in the order in which their routes are tried. X(name) stands for
+/* The areas of the API, in the order in which their routes are tried, so the busiest come first. X(name) stands for
  * "const struct area name_area", which the area's file defines. */
 
 #include "drmq-gateway/server/http.h"
@@ -9,6 +9,7 @@
 /* clang-format off */
 #define AREAS(X) \
         X(produce) \
+        X(queues) \
         X(consume) \
         X(browse) \
         X(topics) \
@@ -24,7 +25,6 @@
         X(oidc) \
         X(tokens) \
         X(dashboard) \
-        X(queues) \
         X(queue_admin) \
         X(group_settings) \
         X(jobs) \

@@ -112,6 +112,7 @@ struct http_request {
         json_t *json;
         size_t body_capacity, n_charged, response_size;
         uint64_t content_length;
+        uint64_t absent_headers; /* a set of header_bit() */
         struct MHD_Response *response;
         unsigned status; /* 0 until the reply */
         bool has_headers, is_dispatched, is_suspended, is_in_pool, has_bad_path, is_waiting;
@@ -128,8 +129,20 @@ struct http_request {
 
 /* These return NULL if the request has no such item. */
 const char *http_param(const struct http_request *q, const char *name);
-const char *http_header(const struct http_request *q, const char *name);
 const char *http_query(const struct http_request *q, const char *name);
+
+/* A request is asked for about twenty headers, most of which it lacks. For a literal name, this is a constant. */
+static inline uint64_t header_bit(const char *name, size_t n) {
+        return UINT64_C(1) << (n * 7 + ((unsigned char) name[0] | 0x20u)) % 64;
+}
+
+static inline const char *http_header(const struct http_request *q, const char *name) {
+        return q->absent_headers & header_bit(name, strlen(name))
+                       ? nullptr
+                       : MHD_lookup_connection_value(q->connection, MHD_HEADER_KIND, name);
+}
+/* For the server, once the headers have arrived. */
+void http_index_headers(struct http_request *q);
 
 /* Rejects query parameters that are not in @names, a list separated by spaces. A name that ends
  * with "*" is a prefix. "_", which defeats caches, and the token of a route that takes one are always allowed. */

@@ -11,13 +11,23 @@
 #include "base/text/parse.h"
 
 #include "drmq-gateway/server/http.h"
+#include "drmq-gateway/server/json-tree.h"
 #include "drmq-gateway/server/server.h"
 
 /* About what a value takes in a parsed tree, without its text. */
 #define JSON_VALUE_BYTES 160u
 
-const char *http_header(const struct http_request *q, const char *name) {
-        return MHD_lookup_connection_value(q->connection, MHD_HEADER_KIND, name);
+static enum MHD_Result
+note_header(void *userdata, enum MHD_ValueKind, const char *name, size_t n, const char *, size_t) {
+        struct http_request *q = userdata;
+
+        q->absent_headers &= ~header_bit(name, n);
+        return MHD_YES;
+}
+
+void http_index_headers(struct http_request *q) {
+        q->absent_headers = UINT64_MAX;
+        (void) MHD_get_connection_values_n(q->connection, MHD_HEADER_KIND, note_header, q);
 }
 
 const char *http_query(const struct http_request *q, const char *name) {
@@ -31,10 +41,12 @@ const char *http_query(const struct http_request *q, const char *name) {
 }
 
 static bool list_has(const char *list, const char *name) {
-        while (*list) {
-                size_t n = strcspn(list, " ");
+        const size_t n_name = strlen(name);
 
-                if (n == strlen(name) && strncmp(list, name, n) == 0)
+        while (*list) {
+                const size_t n = (size_t) (strchrnul(list, ' ') - list);
+
+                if (n == n_name && strncmp(list, name, n) == 0)
                         return true;
                 if (n > 0 && list[n - 1] == '*' && strncmp(list, name, n - 1) == 0)
                         return true;
@@ -246,11 +258,8 @@ int http_json_large(struct http_request *q, const char *fields) {
                 return http_fail(q, 503, HTTP_BUFFERS_FULL);
 
         json_decref(q->json);
-        q->json = q->body_size == 0 ? json_object()
-                                    : json_loadb(q->body,
-                                                 q->body_size,
-                                                 JSON_REJECT_DUPLICATES | JSON_DECODE_ANY,
-                                                 &error);
+        q->json =
+                q->body_size == 0 ? json_object() : json_tree_parse(q->body, q->body_size, &error);
         if (!q->json)
                 return http_fail(q,
                                  400,

@@ -38,7 +38,7 @@ static bool match(const char *pattern, const char *path, struct http_request *q)
                 }
                 end = strchr(pattern, '}');
                 is_rest = end[-1] == '.';
-                n = strcspn(path + at, is_rest ? "" : "/");
+                n = (size_t) (strchrnul(path + at, is_rest ? '\0' : '/') - (path + at));
                 if (n == 0 && !is_rest)
                         return false;
                 if (q) {

@@ -38,6 +38,8 @@
 /* To resume a connection, an instance of libmicrohttpd visits all that it has suspended. So that waiting requests do not
  * slow the others down, the connections are divided among several instances. */
 #define CONNECTIONS_PER_DAEMON 128u
+/* libmicrohttpd needs several runs to send a response. An iteration of the event loop costs more than one of them. */
+static constexpr unsigned RUNS_PER_EVENT = 3;
 /* Handshakes run on the event loop, and those that have begun should finish first. */
 #define HANDSHAKES_PER_EVENT 8u
 /* A client is unlikely to be sending a request on a connection that has been idle for this long. */
@@ -68,6 +70,7 @@ struct connection {
         struct http_request *request;
         char user[CREDENTIAL_USER_MAX + 1]; /* of the last request with a login */
         struct list in_idle;                /* between two requests */
+        struct caller_memo memo;
         bool must_close;                    /* after the response */
         bool is_evicted;
         bool has_had_request;
@@ -91,7 +94,7 @@ struct daemon {
 struct server {
         struct gateway *gateway;
         struct list daemons, due;
-        sd_event_source *kick, *sweep, *next_hellos;
+        sd_event_source *sweep, *next_hellos;
         sd_event_source *listeners[GATEWAY_LIST_MAX];
         size_t n_listeners;
         struct list connections;
@@ -110,7 +113,6 @@ struct server {
 static void daemon_kick(struct daemon *d) {
         if (list_is_empty(&d->in_due))
                 list_append(&d->server->due, &d->in_due);
-        (void) sd_event_source_set_enabled(d->server->kick, SD_EVENT_ONESHOT);
 }
 
 void server_kick(struct server *s) {
@@ -201,29 +203,33 @@ static bool awaits_request(const struct server *s) {
         return false;
 }
 
-static int server_run(struct server *s) {
-        const struct gateway *g = s->gateway;
+static void run_due(struct server *s) {
         const struct daemon *last = list_last(&s->due, struct daemon, in_due);
 
-        /* Those that become due again wait for the next event. */
+        /* Those that become due again wait for the next call. */
         for (struct daemon *d = NULL; d != last && (d = list_pop(&s->due, struct daemon, in_due));)
                 daemon_run(d);
-        if (g->is_stopping && g->n_requests == 0 && g->n_returns == 0 && !awaits_request(s))
-                return sd_event_exit(g->event, 0);
+}
+
+static int on_io(sd_event_source *, int, uint32_t, void *userdata) {
+        daemon_kick(userdata);
         return 0;
 }
 
-static int
-on_io(_unused_ sd_event_source *source, _unused_ int fd, _unused_ uint32_t events, void *userdata) {
-        struct daemon *d = userdata;
+int server_serve(struct server *s) {
+        const struct gateway *g = s->gateway;
+        int r, code;
 
-        if (list_is_empty(&d->in_due))
-                list_append(&d->server->due, &d->in_due);
-        return server_run(d->server);
-}
-
-static int on_kick(_unused_ sd_event_source *source, void *userdata) {
-        return server_run(userdata);
+        while (sd_event_get_exit_code(g->event, &code) < 0) {
+                r = sd_event_run(g->event, list_is_empty(&s->due) ? UINT64_MAX : 0);
+                if (r < 0)
+                        return r;
+                for (unsigned i = 0; i < RUNS_PER_EVENT && !list_is_empty(&s->due); i++)
+                        run_due(s);
+                if (g->is_stopping && g->n_requests == 0 && g->n_returns == 0 && !awaits_request(s))
+                        return 0;
+        }
+        return code;
 }
 
 /* ---- Deadlines and memory ---- */
@@ -498,6 +504,10 @@ void server_on_reply(struct http_request *q) {
 
 /* ---- Requests ---- */
 
+struct caller_memo *server_caller_memo(const struct http_request *q) {
+        return &q->peer->memo;
+}
+
 bool server_is_unix(const struct http_request *q) {
         return q->peer->is_unix;
 }
@@ -614,6 +624,7 @@ static enum MHD_Result take_headers(struct http_request *q, const char *method, 
         const char *length = http_header(q, "Content-Length");
 
         q->has_headers = true;
+        http_index_headers(q);
         q->method = method;
         q->path = path;
         if (length &&
@@ -970,8 +981,6 @@ int server_new(struct gateway *g, struct server **ret) {
                     ? 0
                     : -EIO;
         if (r >= 0)
-                r = sd_event_add_defer(g->event, &s->kick, on_kick, s);
-        if (r >= 0)
                 r = sd_event_add_time(
                         g->event, &s->sweep, CLOCK_MONOTONIC, 0, SWEEP_USEC, on_sweep, s);
         if (r >= 0)
@@ -999,7 +1008,6 @@ struct server *server_free(struct server *s) {
                         unpark(c);
         LIST_FOREACH(&s->daemons, d, struct daemon, link)
                 daemon_free(d);
-        sd_event_source_disable_unref(s->kick);
         sd_event_source_disable_unref(s->sweep);
         sd_event_source_disable_unref(s->next_hellos);
         return mem_free(s);

@@ -4,6 +4,7 @@
 /* The HTTP server: libmicrohttpd on the event loop, and the limits on connections, time and memory.
  * Handlers use http.h instead. */
 
+#include "drmq-gateway/backend/credential.h"
 #include "drmq-gateway/server/http.h"
 
 /* A client may pause reading for this many times --client-timeout. Socket buffers hide short pauses
@@ -14,6 +15,8 @@ int server_new(struct gateway *g, struct server **ret);
 /* All requests must have their replies. Takes NULL, returns NULL. */
 struct server *server_free(struct server *s);
 
+/* Runs the gateway's event loop until it exits. Returns as sd_event_loop(). */
+int server_serve(struct server *s);
 /* Takes a listening socket, also on failure. */
 int server_listen(struct server *s, int fd);
 /* Stops accepting and ends the long polls. The event loop exits after the last request and return. */
@@ -39,6 +42,13 @@ void server_suspend(struct http_request *q);
 void server_resume(struct http_request *q);
 /* Moves that deadline to @usec from now. */
 void server_extend(struct http_request *q, usec_t usec);
+
+/* What backend/caller.c computes only once for a connection. It starts as zeroes. */
+struct caller_memo {
+        char host[CREDENTIAL_ADDRESS_BYTES];
+        uint8_t digest[CREDENTIAL_DIGEST_BYTES]; /* of the last request's credential */
+};
+struct caller_memo *server_caller_memo(const struct http_request *q);
 
 bool server_is_unix(const struct http_request *q);
 bool server_is_https(const struct http_request *q);

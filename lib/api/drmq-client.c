@@ -494,8 +494,10 @@ _public_ int drmq_client_fd(drmq_client *c) {
 
 static drmq_client *client_to_call(const struct client_shared *s) {
         LIST_FOREACH(&s->clients, c, drmq_client, link)
-                if (producers_have_call(c) || consumers_have_call(c) || members_have_call(c) ||
-                    operations_have_call(c))
+                if ((!list_is_empty(&c->producers) && producers_have_call(c)) ||
+                    (!list_is_empty(&c->consumers) && consumers_have_call(c)) ||
+                    (!list_is_empty(&c->members) && members_have_call(c)) ||
+                    (!list_is_empty(&c->operations) && operations_have_call(c)))
                         return c;
         return NULL;
 }
@@ -515,15 +517,17 @@ static bool shared_call(struct client_shared *s) {
         return true;
 }
 
+/* Sockets and completions show in the descriptor; the rest is here. */
+static usec_t next_deadline(const struct client_shared *s) {
+        return client_to_call(s) ? 0 : io_loop_deadline(s->loop);
+}
+
 _public_ uint64_t drmq_client_wait_usec(drmq_client *c) {
         usec_t deadline;
 
         assert_return(c, UINT64_MAX);
 
-        if (client_to_call(c->shared))
-                return 0;
-        /* Sockets and completions show in the descriptor; the rest is here. */
-        deadline = io_loop_deadline(c->shared->loop);
+        deadline = next_deadline(c->shared);
         return deadline == USEC_INFINITY ? UINT64_MAX : usec_sub(deadline, now_monotonic_usec());
 }
 
@@ -559,16 +563,19 @@ static int on_outer_time(sd_event_source *source, uint64_t usec, void *userdata)
         return drmq_client_dispatch(userdata);
 }
 
-/* Before the caller's loop waits: how long it may. */
-static int on_outer_prepare(sd_event_source *source, void *userdata) {
-        drmq_client *c = userdata;
-        uint64_t wait_usec = drmq_client_wait_usec(c);
+/* Sets the timer before the caller's loop waits. A timer that expires too early is left alone, because most deadlines are
+ * cancelled, and moving it takes a system call. */
+static int on_outer_prepare(sd_event_source *, void *userdata) {
+        const drmq_client *c = userdata;
+        const usec_t deadline_usec = next_deadline(c->shared);
+        uint64_t set_usec;
         int r;
 
-        (void) source;
-        if (wait_usec == UINT64_MAX)
-                return sd_event_source_set_enabled(c->outer_time, SD_EVENT_OFF);
-        r = sd_event_source_set_time(c->outer_time, usec_add(now_monotonic_usec(), wait_usec));
+        if (deadline_usec == USEC_INFINITY ||
+            (sd_event_source_get_enabled(c->outer_time, nullptr) > 0 &&
+             sd_event_source_get_time(c->outer_time, &set_usec) >= 0 && set_usec <= deadline_usec))
+                return 0;
+        r = sd_event_source_set_time(c->outer_time, deadline_usec);
         return r < 0 ? r : sd_event_source_set_enabled(c->outer_time, SD_EVENT_ONESHOT);
 }
 

@@ -18,6 +18,9 @@
 #include "base/text/text.h"
 #include "cli/interrupt.h"
 
+/* A short text in memory then needs only one allocation. */
+static constexpr size_t MEMORY_BYTES_MIN = 512;
+
 int writer_init(struct writer *w, int fd, size_t n_max) {
         assert(w);
         assert(fd >= 0);
@@ -96,7 +99,8 @@ bool writer_has_lost_reader(struct writer *w) {
 
 void writer_put_large(struct writer *w, const void *p, size_t n) {
         if (w->fd < 0) {
-                if (n > SIZE_MAX - w->n || !grow(w->data, w->n_max, w->n + n)) {
+                if (n > SIZE_MAX - w->n ||
+                    !grow(w->data, w->n_max, MAX(w->n + n, MEMORY_BYTES_MIN))) {
                         w->error = w->error ?: -ENOMEM;
                         return;
                 }
