@@ -89,7 +89,14 @@ reads_everything() {
         generate java .
         find src/main -name '*.java' >files
         javac "${jvm[@]/#/-J}" -nowarn -parameters -proc:none -cp "$path" -d classes @files
-        javac "${jvm[@]/#/-J}" --release 25 -Xlint:all,-path,-classfile -Werror -proc:none -cp "$path" -d classes "$sources/Main.java"
+        {
+                grep '^import' "$sources/Main.java"
+                echo 'void main() throws Exception {'
+                sed -n '/^```java/,/^```$/{/```/!p}' "$BATS_TEST_DIRNAME/../../docs/examples/go-worker/README.md"
+                echo '}'
+        } >Guide.java
+        grep -q receiveMessages Guide.java
+        javac "${jvm[@]/#/-J}" --release 25 -Xlint:all,-path,-classfile -Werror -proc:none -cp "$path" -d classes "$sources/Main.java" Guide.java
         runs_jobs java java "${jvm[@]}" -cp "$path" Main
         reads_everything java java "${jvm[@]}" -cp "$path" Main
 }

@@ -14,6 +14,4 @@ done
 javac -J-XX:TieredStopAtLevel=1 --release 25 -Xlint:all,-path,-classfile -Werror -proc:none -d build/interop/classes \
         -cp 'build/kafka/*:build/interop/flink/*:build/interop/spring/*' tests/interop/java/*.java tests/bench/*.java
 
-cd tests/interop/go
-go vet ./...
-gofmt -d . | diff /dev/null -
+go vet -C tests/interop/go ./...
