@@ -40,7 +40,6 @@ SENDS: dict[str, Option] = {
     "before-send": {"feature": "before_send"},
 }
 TASKS: dict[str, Option] = {
-    "one-attempt": {"task": {"attempts": 1}},
     "unused-one-attempt": {"feature": "unused_one_attempt"},
     "soft-timeout": {"task": {"soft_timeout": "1min"}},
     "no-timeout": {"task": {"timeout": None}},
@@ -50,14 +49,19 @@ TASKS: dict[str, Option] = {
     "chain": {"handler": "chain"},
     "batch": {"feature": "batch"},
     **{name.replace("_", "-"): {"feature": name}
-       for name in ("on_dead", "before_job", "after_job", "around_job", "rate", "queue_concurrency")},
+       for name in ("on_dead", "before_job", "after_job", "around_job", "rate")},
     **{name: SENDS[name] for name in ("delay", "priority", "expires", "headers")},
 }
 WORKERS: dict[str, Option] = {
     **{option[2:].partition("=")[0]: {"worker": option} for option in (
-        CONCURRENT, "--max-memory=10G", "--max-jobs=100000", "--lease=2s", "--log-jobs", "--prefetch=0")},
+        CONCURRENT, "--max-memory=10G", "--max-jobs=100000", "--lease=2s", "--log-jobs")},
     "concurrency-async": {"worker": CONCURRENT, "handler": "async"},
     "concurrency-result": {"worker": CONCURRENT, "task": {"keep_result": "1h"}},
+}
+# With these, each job needs requests of its own, so their plain case is a worker that fetches no jobs ahead.
+SINGLY: dict[str, Option] = {
+    "one-attempt": {"task": {"attempts": 1}, "worker": ""},
+    "queue-concurrency": {"feature": "queue_concurrency", "worker": ""},
 }
 MODELS: dict[str, Option] = {name: {"handler": name, "argument": name} for name in ("dataclass", "pydantic")}
 DJANGO: dict[str, Option] = {"concurrency": {"worker": CONCURRENT}, "async": {"handler": "async"}}
@@ -156,6 +160,7 @@ def add(name: str, case: Callable[..., None], size: int, plain: Option, options:
 for library in LANGUAGES:
     add(f"{library}-task", drain, 8000, {}, TASKS)
     add(f"{library}-worker", drain, 8000, {}, WORKERS)
+    add(f"{library}-singly", drain, 300, {"worker": "--prefetch=0"}, SINGLY)
     add(f"{library}-send", send, 5000, {}, SENDS)
     add(f"{library}-failure", drain, 1000, {"handler": "fail", "task": {"backoff": "1ms"}},
         {"own-text": {"handler": "fail_with_own_text"}, "snooze": {"handler": "snooze"}})

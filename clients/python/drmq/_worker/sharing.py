@@ -194,8 +194,9 @@ class SharingSupervisor(Supervisor):
             self._dispatch()
         try:
             while child.is_alive():
-                self._handle(shared, child.receive(0.1))
+                self._read(shared, 0.1)
                 with self._lock:
+                    self._continue()
                     if not shared.places and (shared.state is not State.SERVING or self._stopping.is_set()):
                         break
         finally:
@@ -226,6 +227,14 @@ class SharingSupervisor(Supervisor):
             if orders:
                 shared.child.send((len(shared.places), orders))
 
+    def _read(self, shared: SharedChild, seconds: float) -> None:
+        """Handles all messages that have arrived, so that the slots which they free are filled with one list."""
+        for _ in shared.slots:
+            if not (message := shared.child.receive(seconds)):
+                return
+            self._handle(shared, message)
+            seconds = 0
+
     def _handle(self, shared: SharedChild, message: Any) -> None:
         """A job that has succeeded may have been settled by `_watch`, and its slot may have another one by now."""
         match message:
@@ -236,7 +245,6 @@ class SharingSupervisor(Supervisor):
                     self._take_back(shared, [shared.places[index] for index in dropped if index in shared.places])
                     for index in dropped:
                         self._drop(shared, index)
-                    self._continue()
             case ("progress", serial, progress):
                 with self._lock:
                     for job, _, _ in shared.places.values():
@@ -258,7 +266,6 @@ class SharingSupervisor(Supervisor):
             if is_large or shared.has_leftovers:
                 shared.retire()
             self._acknowledge(shared, [place], outcome)
-            self._continue()
 
     def _acknowledge(self, shared: SharedChild, places: list[Place], outcome: Outcome = ACK) -> None:
         """Settles jobs that have run to their end."""
