@@ -48,7 +48,6 @@ static int print_value(const char *p, size_t n) {
 static int print_one(drmq_client *c, const char *job, drmq_operation *op) {
         const int r = drmq_operation_wait(op);
         struct job_report report;
-        uint32_t exit_status;
         char status[32] = "";
         const char *p;
         size_t n;
@@ -58,13 +57,15 @@ static int print_one(drmq_client *c, const char *job, drmq_operation *op) {
         if (r == RESULT_PENDING)
                 return log_error_errno(
                         -ETIMEDOUT, "%s has not ended within --timeout, and stays queued", job);
-        p = operation_job_result(op, &n, &exit_status);
         operation_job_report(op, &report);
+        p = report.value;
+        n = report.size;
         if (r == RESULT_DONE && !report.is_too_large)
                 return print_value(p, n);
 
-        if (exit_status > 0)
-                (void) snprintf(status, sizeof(status), " with exit status %" PRIu32, exit_status);
+        if (report.exit_status > 0)
+                (void) snprintf(
+                        status, sizeof(status), " with exit status %" PRIu32, report.exit_status);
         n -= n > 0 && p[n - 1] == '\n';
         if (r == RESULT_DEAD)
                 log_error("%s failed%s%s%.*s",

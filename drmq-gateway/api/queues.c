@@ -322,7 +322,10 @@ static void on_received(void *userdata) {
                 if (has_crashed)
                         writer_put_string(&w, ",\"crashed\":true");
                 if (operation_awaits_start(q->userdata, (size_t) i))
-                        writer_put_string(&w, ",\"confirm\":true");
+                        writer_put_string(&w,
+                                          operation_is_last_attempt(q->userdata, (size_t) i)
+                                                  ? ",\"confirm\":true,\"last_attempt\":true"
+                                                  : ",\"confirm\":true,\"last_attempt\":false");
                 writer_put_string(&w, ",\"lease\":\"");
                 lease_token_put(&w, q->group, q->topic, &receipt);
                 writer_put_string(&w, "\"}");
@@ -678,17 +681,47 @@ static int ack(struct http_request *q) {
         return await_operation(q, r, op, on_settled);
 }
 
+/* The texts borrow from the request. With @has_crashed, the items are replaced by marked ones first. */
+static int parse_reasons(struct http_request *q, size_t n, bool has_crashed, const char **ret) {
+        json_t *list = json_object_get(q->json, "reasons");
+
+        if (json_array_size(list) != n)
+                return http_fail(
+                        q, 400, "\"reasons\" must be an array with one item for each lease.");
+        for (size_t i = 0; i < n; i++) {
+                const json_t *item = json_array_get(list, i);
+                const char *text = json_string_value(item) ?: "";
+
+                if (!json_is_string(item) && !json_is_null(item))
+                        return http_fail(
+                                q,
+                                400,
+                                "Reason %zu must be a string or null. No lease was changed.",
+                                i + 1);
+                if (has_crashed &&
+                    json_array_set_new(
+                            list, i, json_sprintf(CRASH_REASON "%s%s", *text ? ": " : "", text)) <
+                            0)
+                        return http_fail_errno(q, -ENOMEM, nullptr);
+                ret[i] = json_string_value(json_array_get(list, i)) ?: "";
+        }
+        return 0;
+}
+
 static int nack(struct http_request *q) {
+        const char *reasons[DRMQ_RECEIPTS_MAX];
         _cleanup_(mem_freep) struct run_report *runs = NULL;
         drmq_operation *op = NULL;
         const char *reason = "";
         _cleanup_(mem_freep) char *marked = NULL;
-        bool is_rejected = false, is_snoozed = false, has_crashed = false;
+        bool is_rejected = false, is_snoozed = false, has_crashed = false, has_reasons;
         uint64_t delay_ms = 0;
+        const json_t *list;
         struct leases l;
         int has_delay, r;
 
-        if (parse_leases(q, "lease leases delay_ms reject reason crashed snooze runs", &l) < 0 ||
+        if (parse_leases(q, "lease leases delay_ms reject reason reasons crashed snooze runs", &l) <
+                    0 ||
             runs_parse(q, l.n, &runs) < 0 || http_json_bool(q, "snooze", &is_snoozed) < 0 ||
             http_json_bool(q, "crashed", &has_crashed) < 0 ||
             http_json_bool(q, "reject", &is_rejected) < 0 ||
@@ -697,7 +730,13 @@ static int nack(struct http_request *q) {
         has_delay = http_json_uint(q, "delay_ms", 0, DELAY_MS_MAX, &delay_ms);
         if (has_delay < 0)
                 return has_delay;
-        if (is_snoozed && (!has_delay || is_rejected || has_crashed || *reason))
+        list = json_object_get(q->json, "reasons");
+        has_reasons = list && !json_is_null(list);
+        if (has_reasons && *reason)
+                return http_fail(q, 400, "Give either \"reason\" or \"reasons\", not both.");
+        if (has_reasons && parse_reasons(q, l.n, has_crashed, reasons) < 0)
+                return -EINVAL;
+        if (is_snoozed && (!has_delay || is_rejected || has_crashed || *reason || has_reasons))
                 return http_fail(
                         q,
                         400,
@@ -707,7 +746,7 @@ static int nack(struct http_request *q) {
                         q,
                         400,
                         "A rejected message is not redelivered, so it cannot have \"delay_ms\".");
-        if (has_crashed) {
+        if (has_crashed && !has_reasons) {
                 reason = marked = mem_asprintf(CRASH_REASON "%s%s", *reason ? ": " : "", reason);
                 if (!marked)
                         return http_fail_errno(q, -ENOMEM, NULL);
@@ -725,6 +764,7 @@ static int nack(struct http_request *q) {
                         .disables_breaker = http_header(q, "Drmq-No-Breaker"),
                         .delay_usec = has_delay ? MAX(delay_ms, UINT64_C(1)) * USEC_PER_MSEC : 0,
                         .reason = reason,
+                        .reasons = has_reasons ? reasons : nullptr,
                         .runs = runs,
                 },
                 &op);

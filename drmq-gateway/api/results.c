@@ -1,17 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* Waits for the result of a job. Workers store results with the route "ack" in queues.c. */
+/* Waits for the results of jobs. Workers store results with the route "ack" in queues.c. */
 
 #include "drmq-gateway/api/results.h"
 
 #include "drmq-gateway/api/message.h"
 #include "drmq-gateway/server/areas.h"
+#include "steps/format.h"
 
 #define WAIT_USEC_MAX USEC_PER_MINUTE
 
 static void drop_operation(struct http_request *q) {
         q->userdata = drmq_operation_free(q->userdata);
 }
+
+static int await_operation(struct http_request *q,
+                           drmq_operation *op,
+                           usec_t wait_usec,
+                           drmq_ready_callback on_ready,
+                           http_wakeup_t on_wakeup) {
+        int r;
+
+        q->userdata = op;
+        q->on_free = drop_operation;
+        (void) drmq_operation_set_ready_callback(op, on_ready, q);
+        if (q->gateway->is_stopping)
+                return 0;
+        r = http_watch(q, wait_usec + 3 * q->gateway->config.timeout_usec, on_wakeup);
+        if (r < 0)
+                drop_operation(q);
+        return r;
+}
+
+/* ---- One job ---- */
 
 static int get_result(struct http_request *q);
 
@@ -88,22 +109,110 @@ static int get_result(struct http_request *q) {
                 wait_usec = 0;
         if (http_admit_result_wait(q, wait_usec) < 0)
                 return -EAGAIN;
-        r = operation_await_result(http_client(q), q->topic, q->partition, offset, wait_usec, &op);
+        r = operation_await_result(
+                http_receive_client(q), q->topic, q->partition, offset, wait_usec, &op);
         if (r < 0)
                 return http_fail_errno(q, r, drmq_client_error(http_client(q)));
-        q->userdata = op;
-        q->on_free = drop_operation;
-        (void) drmq_operation_set_ready_callback(op, on_result, q);
-        if (q->gateway->is_stopping)
-                return 0;
-        r = http_watch(q, wait_usec + 3 * q->gateway->config.timeout_usec, on_interrupted);
+        return await_operation(q, op, wait_usec, on_result, on_interrupted);
+}
+
+/* ---- Several jobs ---- */
+
+static int reply_none(struct http_request *q) {
+        return http_reply_json(q, 200, json_pack("{s[]}", "results"));
+}
+
+static void on_interrupted_many(struct http_request *q, enum http_wakeup why) {
+        drop_operation(q);
+        if (why == HTTP_TIMED_OUT)
+                (void) http_fail(q, 503, "The brokers have not reported on the jobs in time.");
+        else
+                (void) reply_none(q);
+}
+
+static json_t *problem_of(struct http_request *q, int error) {
+        return http_problem_of_errno(
+                q, error == -ERANGE ? -ENOENT : error, drmq_client_error(http_client(q)));
+}
+
+static void on_results(void *userdata) {
+        struct http_request *q = userdata;
+        const json_t *jobs = json_object_get(q->json, "jobs");
+        const int r = drmq_operation_wait(q->userdata);
+        json_auto_t *list = json_array();
+
+        for (size_t i = 0; i < json_array_size(jobs); i++) {
+                struct job_report report;
+                json_auto_t *item = nullptr;
+                size_t number;
+                const int state = operation_job_report_at(q->userdata, i, &number, &report);
+
+                if (state == RESULT_PENDING)
+                        continue;
+                item = state < 0 ? json_pack("{so}", "problem", problem_of(q, state))
+                                 : job_report_to_json(&report);
+                if (json_object_set(item, "job", json_array_get(jobs, number)) < 0 ||
+                    json_array_append(list, item) < 0) {
+                        (void) http_fail_errno(q, -ENOMEM, nullptr);
+                        return;
+                }
+        }
+        if (r < 0 && json_array_size(list) == 0)
+                (void) http_fail_errno(q, r, drmq_client_error(http_client(q)));
+        else
+                (void) http_reply_json(q, 200, json_pack("{sO}", "results", list));
+}
+
+/* Returns the number of jobs. */
+static int parse_jobs(struct http_request *q, struct job_query ret[static RESULT_WAIT_JOBS_MAX]) {
+        const json_t *list = json_object_get(q->json, "jobs");
+        const size_t n = json_array_size(list);
+
+        if (n == 0 || n > RESULT_WAIT_JOBS_MAX)
+                return http_fail(
+                        q, 400, "\"jobs\" must be an array of 1 to %u jobs.", RESULT_WAIT_JOBS_MAX);
+        for (size_t i = 0; i < n; i++) {
+                const json_t *item = json_array_get(list, i);
+                const char *text = json_string_value(item);
+
+                if (!text || strlen(text) != json_string_length(item) ||
+                    !place_parse(text, ret + i))
+                        return http_fail(
+                                q, 400, "Job %zu is not written as PARTITION:OFFSET.", i + 1);
+        }
+        return (int) n;
+}
+
+static int wait_for_results(struct http_request *q) {
+        struct job_query jobs[RESULT_WAIT_JOBS_MAX];
+        uint64_t wait_ms = 0;
+        usec_t wait_usec;
+        drmq_operation *op;
+        int n, r;
+
+        if (http_check_quota(q, DRMQ_QUOTA_CONSUME) < 0 || http_query_allow(q, "") < 0 ||
+            http_json(q, "jobs wait_ms") < 0 ||
+            http_json_uint(q, "wait_ms", 0, WAIT_USEC_MAX / USEC_PER_MSEC, &wait_ms) < 0 ||
+            (n = parse_jobs(q, jobs)) < 0)
+                return -EINVAL;
+        wait_usec = q->gateway->is_stopping ? 0 : wait_ms * USEC_PER_MSEC;
+        if (http_admit_result_wait(q, wait_usec) < 0)
+                return -EAGAIN;
+        r = operation_await_results(http_receive_client(q),
+                                    q->topic,
+                                    /* group= */ nullptr,
+                                    jobs,
+                                    (size_t) n,
+                                    wait_usec,
+                                    &op);
         if (r < 0)
-                drop_operation(q);
-        return r;
+                return http_fail_errno(q, r, drmq_client_error(http_client(q)));
+        return await_operation(q, op, wait_usec, on_results, on_interrupted_many);
 }
 
 static const struct route routes[] = {
         { "GET", "/topics/{topic}/partitions/{partition}/results/{offset}", .handle = get_result },
+        { "POST", "/topics/{topic}/results", .handle = wait_for_results },
         {},
 };
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* drmqctl jobs wait. It polls, so a restart or an election loses nothing. */
+/* drmqctl jobs wait. It repeats its requests, so a restart or an election loses nothing. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -50,8 +50,27 @@ static void limit_requests(const struct wait *w) {
                                        MIN(w->view->timeout_usec, MAX(time_left(w), USEC_PER_SEC)));
 }
 
-/* Pauses after a poll that returned @r. Return: 1 poll again; 0 the time is up; a negative errno, logged. */
-static int wait_pause(struct wait *w, int r) {
+/* Lets the leader hold a request until the job has ended, but returns in time for the next notice. */
+static int await_job(const struct wait *w, struct drmq_job_id position) {
+        const struct job_query job = { .partition = position.partition, .offset = position.offset };
+        drmq_operation *op = nullptr;
+        int r = operation_await_results(w->view->client,
+                                        w->topic,
+                                        arg_group,
+                                        &job,
+                                        1,
+                                        MIN(ABSENCE_USEC, time_left(w)),
+                                        &op);
+
+        if (r >= 0)
+                r = drmq_operation_wait(op);
+        drmq_operation_free(op);
+        return r;
+}
+
+/* Pauses after a poll that returned @r, or waits for the job @pending unless that is nullptr.
+ * Return: 1 poll again; 0 the time is up; a negative errno, logged. */
+static int wait_pause(struct wait *w, int r, const struct drmq_job_id *pending) {
         const bool is_outage = r == -ETIMEDOUT || r == -ENOTCONN || r == -EAGAIN || r == -ECANCELED;
         const usec_t now = now_monotonic_usec();
         /* A poll of many partitions or dead letters is repeated less often. */
@@ -72,7 +91,8 @@ static int wait_pause(struct wait *w, int r) {
         w->is_cut_off = r < 0;
         if (time_left(w) == 0)
                 return 0;
-        (void) interrupt_wait(-EBADF, -EBADF, MIN(usec, time_left(w)));
+        if (!pending || await_job(w, *pending) < 0) /* the next poll reports the error */
+                (void) interrupt_wait(-EBADF, -EBADF, MIN(usec, time_left(w)));
         w->polled_usec = now_monotonic_usec();
         limit_requests(w);
         return 1;
@@ -198,7 +218,7 @@ static int wait_for_topic(struct wait *w) {
                         explain_standstill(w, &q);
                         show_progress(w, &q, /* is_final= */ false);
                 }
-                r = has_ended > 0 ? 0 : wait_pause(w, has_ended);
+                r = has_ended > 0 ? 0 : wait_pause(w, has_ended, /* pending= */ nullptr);
         } while (r > 0);
         if (r < 0)
                 return r;
@@ -439,7 +459,12 @@ static int wait_for_job(struct wait *w, struct named_job *j) {
                 has_ended = poll_job(w, j, &x);
                 if (has_ended == 0)
                         explain_pending_job(w, &x);
-                r = has_ended > 0 ? 0 : wait_pause(w, has_ended);
+                r = has_ended > 0 ? 0
+                                  : wait_pause(w,
+                                               has_ended,
+                                               has_ended == 0 && x.reported == RESULT_PENDING
+                                                       ? &j->position
+                                                       : nullptr);
         } while (r > 0);
         if (r >= 0 && w->view->form == OUTPUT_JSON)
                 r = print_json(w, j, &x);
@@ -487,7 +512,7 @@ static int wait_for_jobs(struct wait *w, char **names, size_t n) {
         for (size_t i = 0; i < n; i++)
                 jobs[i].name = names[i];
         while ((r = resolve_jobs(w, jobs, n)) < 0) {
-                r = wait_pause(w, r);
+                r = wait_pause(w, r, /* pending= */ nullptr);
                 if (r < 0)
                         return r == -EINVAL ? EXIT_USAGE : r;
         }

@@ -66,6 +66,7 @@
 #include "drmqd/core/report/watch.h"
 #include "drmqd/core/service/enforcer.h"
 #include "drmqd/core/service/fetch-session.h"
+#include "drmqd/core/service/jobs/result-waits.h"
 #include "drmqd/core/service/receivers.h"
 #include "drmqd/core/service/mirrors/mirrors.h"
 #include "drmqd/core/service/mirrors/uncopied.h"
@@ -406,6 +407,7 @@ static void on_settle(struct broker *b) {
                 while ((c = list_pop(&b->dirty_conns, struct conn, dirty)))
                         conn_settle(c);
                 fetch_resume(b);
+                job_calls_resume(b);
                 send_queues_settle(b);
                 snapshots_resume(b);
                 cluster_settle(b);
@@ -419,6 +421,7 @@ static void on_settle(struct broker *b) {
                                 history_follow_limits(b, b->shards[i]);
                         }
                         receivers_settle(b->shards[i]);
+                        result_waits_settle(b->shards[i]);
                         coordinator_settle(b->shards[i]->coordinator);
                 }
                 peering_settle(b);
@@ -818,6 +821,7 @@ static void on_drop_shard(struct broker *b, struct shard *s) {
         s->slots = slots_free(s->slots);
         s->coordinator = coordinator_free(s->coordinator);
         receivers_free(s);
+        result_waits_free(s);
         shard_free(s);
         mesh_touch(b->mesh);
 }
@@ -1054,6 +1058,7 @@ int broker_new(struct io *io,
         list_init(&b->openings);
         list_init(&b->rejects);
         list_init(&b->job_calls);
+        list_init(&b->job_line);
         list_init(&b->id_inquiries);
         list_init(&b->cold_calls);
         list_init(&b->topic_changes);
@@ -1220,6 +1225,7 @@ struct broker *broker_free(struct broker *b) {
         for (; b->n_shards > 0; b->n_shards--) {
                 coordinator_free(b->shards[b->n_shards - 1]->coordinator);
                 receivers_free(b->shards[b->n_shards - 1]);
+                result_waits_free(b->shards[b->n_shards - 1]);
                 shard_free(b->shards[b->n_shards - 1]);
         }
         mem_free(b->shards);

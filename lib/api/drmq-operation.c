@@ -94,7 +94,7 @@ static int operation_result(const drmq_operation *op) {
         if (op->once)
                 return once_result(op->once);
         if (op->wait)
-                return op->wait->result;
+                return result_wait_result(op->wait);
         if (op->leaser && (!op->receipts || receipts_result(op->receipts) != -EINPROGRESS))
                 return leaser_result(op->leaser);
         return receipts_result(op->receipts);
@@ -111,7 +111,7 @@ static const char *operation_error(const drmq_operation *op) {
         if (op->once)
                 return once_error(op->once);
         if (op->wait)
-                return op->wait->text;
+                return result_wait_error(op->wait);
         return op->leaser ? leaser_error(op->leaser) : receipts_error(op->receipts);
 }
 
@@ -723,12 +723,20 @@ int operation_nack(drmq_client *c,
                    size_t n,
                    const struct nack *nack,
                    drmq_operation **ret) {
+        _cleanup_(mem_freep) struct receipt_reason *reasons =
+                nack->reasons ? new(struct receipt_reason, n + 1) : nullptr;
         const struct receipts_config extras = { .reason = nack->reason,
+                                                .reasons = reasons,
                                                 .runs = nack->runs,
                                                 .is_declined = nack->is_declined,
                                                 .is_exhausted = nack->is_exhausted,
                                                 .disables_breaker = nack->disables_breaker };
 
+        if (nack->reasons && !reasons)
+                return client_no_memory(c);
+        for (size_t i = 0; reasons && i < n; i++)
+                reasons[i] = (struct receipt_reason){ nack->reasons[i],
+                                                      client_reason_length(nack->reasons[i]) };
         return receipts_start(c,
                               nack->is_rejected  ? SETTLE_REJECT
                               : nack->is_snoozed ? SETTLE_SNOOZE
@@ -849,6 +857,10 @@ bool operation_awaits_start(const drmq_operation *op, size_t i) {
         return leaser_awaits_start(op->leaser, i);
 }
 
+bool operation_is_last_attempt(const drmq_operation *op, size_t i) {
+        return leaser_is_last_attempt(op->leaser, i);
+}
+
 uint32_t operation_snoozes(const drmq_operation *op, size_t i) {
         return leaser_message(op->leaser, i)->n_snoozes;
 }
@@ -891,50 +903,62 @@ const char *operation_why_paused(const drmq_operation *op) {
         return leaser_why_paused(op->leaser);
 }
 
+int operation_await_results(drmq_client *c,
+                            const char *topic,
+                            const char *group,
+                            const struct job_query *jobs,
+                            size_t n,
+                            uint64_t wait_usec,
+                            drmq_operation **ret) {
+        const struct result_wait_config config = {
+                .topic = topic,
+                .group = group,
+                .jobs = jobs,
+                .n = n,
+                .wait_usec = wait_usec,
+                .timeout_usec = c->timeout_usec,
+        };
+        drmq_operation *op;
+        const int r = operation_new(c, n, &op);
+
+        return r < 0 ? r
+                     : operation_publish(op, result_wait_new(c->roster, &config, &op->wait), ret);
+}
+
 int operation_await_result(drmq_client *c,
                            const char *topic,
                            uint32_t partition,
                            uint64_t offset,
                            uint64_t wait_usec,
                            drmq_operation **ret) {
-        drmq_operation *op;
-        const int r = operation_new(c, 0, &op);
+        const struct job_query job = { .partition = partition, .offset = offset };
 
-        if (r < 0)
-                return r;
-        op->wait = new (struct result_wait, 1);
-        if (!op->wait)
-                return operation_publish(op, -ENOMEM, ret);
-        *op->wait = (struct result_wait){
-                .roster = c->roster,
-                .topic = mem_strdup(topic),
-                .partition = partition,
-                .offset = offset,
-                .wait_usec = wait_usec,
-                .timeout_usec = c->timeout_usec,
+        return operation_await_results(c, topic, /* group= */ nullptr, &job, 1, wait_usec, ret);
+}
+
+int operation_job_report_at(const drmq_operation *op,
+                            size_t i,
+                            size_t *ret_number,
+                            struct job_report *ret) {
+        const struct awaited_result *x = result_wait_job(op->wait, i);
+
+        *ret_number = x->number;
+        *ret = (struct job_report){
+                .state = (enum result_state) MAX(x->result, 0),
+                .value = x->value.data ?: (const void *) "",
+                .size = x->value.size,
+                .is_too_large = x->is_too_large,
+                .exit_status = x->exit_status,
+                .attempt = x->attempt,
+                .n_snoozes = x->n_snoozes,
+                .status = x->status ?: "",
+                .last_error = x->last_error ?: "",
         };
-        return operation_publish(op, result_wait_start(op->wait), ret);
+        return x->result;
 }
 
 void operation_job_report(const drmq_operation *op, struct job_report *ret) {
-        const struct result_wait *w = op->wait;
+        size_t number;
 
-        *ret = (struct job_report){
-                .state = (enum result_state) w->result,
-                .value = w->value.data ?: (const void *) "",
-                .size = w->value.size,
-                .is_too_large = w->is_too_large,
-                .exit_status = w->exit_status,
-                .attempt = w->attempt,
-                .n_snoozes = w->n_snoozes,
-                .status = w->status ?: "",
-                .last_error = w->last_error ?: "",
-        };
-}
-
-const void *
-operation_job_result(const drmq_operation *op, size_t *ret_size, uint32_t *ret_exit_status) {
-        *ret_size = op->wait->value.size;
-        *ret_exit_status = op->wait->exit_status;
-        return op->wait->value.data ?: (const void *) "";
+        (void) operation_job_report_at(op, 0, &number, ret);
 }

@@ -59,6 +59,7 @@ add_run(struct haul *h, const struct haul_source *source, const Drmq__Proto__Gro
                         .attempt = d->n_failures + 1,
                         .has_crashed = d->has_crashed,
                         .awaits_start = d->awaits_start,
+                        .is_last_attempt = d->is_last_attempt,
                         .fate = SETTLE_NACK,
                 };
         return 0;

@@ -10,7 +10,7 @@ struct haul_item {
         struct consumer_message message;
         struct receipt receipt;
         uint32_t attempt;
-        bool has_crashed, awaits_start;
+        bool has_crashed, awaits_start, is_last_attempt;
         /* 0 for a message. Otherwise the offset has none that can be delivered, and this settles its lease. */
         enum settle_kind fate;
         uint32_t rank,

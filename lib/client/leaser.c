@@ -794,6 +794,10 @@ bool leaser_awaits_start(const struct leaser *v, size_t i) {
         return item_at(v, i)->awaits_start;
 }
 
+bool leaser_is_last_attempt(const struct leaser *v, size_t i) {
+        return item_at(v, i)->is_last_attempt;
+}
+
 uint64_t leaser_n_missed(const struct leaser *v) {
         return v->n_missed;
 }

@@ -64,6 +64,7 @@ const struct receipt *leaser_receipt(const struct leaser *v, size_t i);
 /* As receipts_attempt_of(), for message @i. */
 uint32_t leaser_attempt(const struct leaser *v, size_t i, bool *ret_has_crashed);
 bool leaser_awaits_start(const struct leaser *v, size_t i);
+bool leaser_is_last_attempt(const struct leaser *v, size_t i);
 /* Why the group is paused on the topic, or NULL. It is valid until the loop runs. */
 const char *leaser_why_paused(const struct leaser *v);
 /* The messages that were deleted before the group joined. Only one receive is told of them. */

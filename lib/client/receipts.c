@@ -77,6 +77,37 @@ static void write_text(struct byte_writer *w, const char *text) {
         byte_writer_blob(w, text ?: "", text ? strlen(text) : 0);
 }
 
+/* Gives @q a failure for each of the part's receipts that has a reason. Returns the memory of all of them, or nullptr. */
+static void *add_failures(Drmq__Proto__GroupSettleRequest *q,
+                          const struct part *p,
+                          const struct receipts_config *config) {
+        Drmq__Proto__GroupFailure *failures =
+                mem_alloc(p->n * (sizeof(*failures) + sizeof(void *)));
+
+        if (!failures)
+                return nullptr;
+        q->failure = (Drmq__Proto__GroupFailure **) (failures + p->n);
+        for (size_t i = 0; i < p->n; i++) {
+                const size_t number = p->receipts->numbers[p->first + i];
+                const struct sharer_run *run = &config->receipts[number].run;
+                const struct receipt_reason *reason = config->reasons + number;
+                Drmq__Proto__GroupFailure *f = failures + i;
+
+                if (reason->n == 0)
+                        continue;
+                drmq__proto__group_failure__init(f);
+                f->group_id = run->group_id;
+                f->n_resets = run->n_resets;
+                f->offset = run->first_offset;
+                f->delivery = run->delivery;
+                f->is_rejected = config->kind == SETTLE_REJECT;
+                f->is_reason = true;
+                f->text = (ProtobufCBinaryData){ reason->n, (uint8_t *) reason->text };
+                q->failure[q->n_failure++] = f;
+        }
+        return failures;
+}
+
 /* Sends all receipts of @shard. */
 static int part_start(struct receipts *t,
                       struct roster *c,
@@ -86,6 +117,7 @@ static int part_start(struct receipts *t,
         Drmq__Proto__GroupHoldRequest hold = DRMQ__PROTO__GROUP_HOLD_REQUEST__INIT;
         Drmq__Proto__StepRequest step = DRMQ__PROTO__STEP_REQUEST__INIT;
         _cleanup_(byte_writer_done) struct byte_writer results = {}, runs = {};
+        _cleanup_(mem_freep) void *failures = nullptr;
         struct run_report last = {};
         ProtobufCBinaryData reports;
         const bool is_hold = config->kind == SETTLE_EXTEND && !config->is_start;
@@ -138,6 +170,9 @@ static int part_start(struct receipts *t,
                 buf_unref(b);
         }
         p->n = t->n_rows - p->first;
+        failures = config->reasons ? add_failures(&settle, p, config) : nullptr;
+        if (config->reasons && !failures)
+                return -ENOMEM;
         t->n_pending++;
         hold.member = config->member;
         hold.is_return = config->is_return;

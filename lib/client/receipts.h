@@ -18,6 +18,11 @@ struct receipt {
         struct sharer_run run; /* one message */
 };
 
+struct receipt_reason {
+        const char *text;
+        size_t n; /* 0: there is none */
+};
+
 struct receipts_config {
         const struct receipt *receipts; /* 1 to RECEIPTS_MAX */
         size_t n;
@@ -26,6 +31,7 @@ struct receipts_config {
                 time_ms; /* the delay of SETTLE_NACK, or the lease time of SETTLE_EXTEND (0: the default) */
         const char *reason;                           /* of SETTLE_NACK or SETTLE_REJECT */
         size_t n_reason;                              /* 0: there is none */
+        const struct receipt_reason *reasons;         /* optional, instead: one for each receipt */
         bool is_start, is_declined, disables_breaker; /* as in GroupSettleRequest */
         bool is_exhausted;                            /* likewise */
         uint64_t member; /* that has the messages, if they are to be held for the first time */

@@ -31,6 +31,21 @@ finish() { # VALUE KEEP_MS [CURL OPTION]...
 result() { http GET "/topics/$topic/partitions/${partition:-0}/results/$1" "${@:2}"; }
 result_is() { result "$1" && replies 200 "(.value // .state) == \"$2\""; }
 work_as() { timeout 60 drmq-recv "$topic" -g "$1" --exec "${@:2}" >/dev/null; } # GROUP COMMAND [OPTION]...
+results() { http POST "/topics/$topic/results" -d "{\"jobs\":[$1],\"wait_ms\":${2:-0}}" "${@:3}"; } # JOBS [MS [OPTION]...]
+requests() { drmqctl metrics | awk -v type="\"$1\"" '/^drmq_requests_total/ && index($0, type) { n += $2 } END { print n + 0 }'; }
+node_metrics() { drmqctl metrics; }
+holds_a_wait() { node_metrics | grep '^drmq_limit_used{.*limits.poll_bytes.*} [1-9]' >/dev/null; }
+# start_wait JOBS [CURL OPTION]... returns once a node holds the request. end_wait then takes the response.
+start_wait() {
+        curl -sS --noproxy '*' -m 70 -o "$BATS_TEST_TMPDIR/waited" -w '%{http_code}' -d "{\"jobs\":[$1],\"wait_ms\":60000}" \
+                "${@:2}" "$url/topics/$topic/results" >"$BATS_TEST_TMPDIR/status" 3>&- &
+        worker=$!
+        wait_until holds_a_wait
+}
+end_wait() {
+        wait "$worker"
+        worker='' reply=$BATS_TEST_TMPDIR/waited code=$(<"$BATS_TEST_TMPDIR/status") body=$(<"$BATS_TEST_TMPDIR/waited")
+}
 has_letter() { [ -n "$(all_of "dlq.$1.$topic")" ]; }
 is_cleaned_up() { prints_nothing all_of "$topic"; }
 
@@ -64,6 +79,86 @@ is_cleaned_up() { prints_nothing all_of "$topic"; }
         [ "$(all_of "drmq-results.$topic")" = first ]
         result 1
         problem 404 'no job 0:1'
+}
+
+@test "one request waits for many jobs, and only those that have ended are read" {
+        local reads change jobs='"0:5","0:4","0:3","0:2","0:1","0:0"'
+
+        drmqctl topics alter "$topic" --cleanup delete
+        seq 6 | drmq-send "$topic" --keep-result 1h
+        receive
+        reads=$(requests result_get)
+        results "$jobs" 50
+        replies 200 '. == {results: []}'
+        start_wait "$jobs"
+        finish first 600000
+        end_wait
+        replies 200 '.results == [{job: "0:0", state: "done", value: "first"}]'
+        [ "$(requests result_get)" = $((reads + 1)) ]
+
+        receive
+        while IFS='|' read -r offset change expected; do
+                start_wait "\"0:5\",\"0:$offset\""
+                eval "$change" </dev/null
+                end_wait
+                replies 200 ".results | length == 1 and (.[0] | .job == \"0:$offset\" and $expected)"
+        done <<'END'
+1|http POST "$queue/nack" -d "{\"lease\":$lease,\"reject\":true,\"reason\":\"bad\"}"|.state == "dead" and .error == "bad"
+2|drmqctl jobs cancel "$topic" 2|.state == "cancelled"
+3|receive && http POST "$queue/ack" -d "{\"lease\":$lease}"|.state == "gone"
+END
+        drmq-send "$topic" --ttl 200ms brief
+        results '"0:5","0:6"' 30000
+        replies 200 '.results | map([.job, .status]) == [["0:6", "expired"]]'
+        start_wait '"0:4","0:5"'
+        http DELETE "/topics/$topic?dead_letters=true"
+        replies 204
+        end_wait
+        replies 404
+}
+
+@test "a wait for many jobs names the one that does not exist, and rejects an invalid list" {
+        drmq-send "$topic" job
+        for job in 0:1 1:0; do
+                results "\"0:0\",\"$job\"" 30000
+                replies 200 ".results | map([.job, .problem.status]) == [[\"$job\", 404]]"
+        done
+        for list in '' 0 '"0"' '"0:-1"' '"0:0 "' '"0:99999999999999999999"' "$(seq -f '"0:%g"' -s , 0 1000)"; do
+                results "$list"
+                problem 400 '[Jj]ob'
+        done
+        topic=missing results '"0:0"'
+        problem 404
+}
+
+@test "a nack gives each lease its own reason" {
+        local leases
+
+        drmq-send "$topic" --keep-result 1h a b c d e f
+        http POST "$queue/receive" -d '{"max_messages":6,"lease_ms":600000}'
+        replies 200 '.messages | length == 6'
+        mapfile -t leases < <(jq '.messages[].lease' "$reply")
+        nack() { http POST "$queue/nack" -d "{\"leases\":[${leases[$1]},${leases[$2]}],$3}"; }
+        for fields in '"reasons":["x"]' '"reasons":"x"' '"reasons":["x",1]' '"reasons":["x","y"],"reason":"z"' \
+                '"reasons":["x","y"],"snooze":true,"delay_ms":1'; do
+                nack 0 1 "$fields"
+                problem 400 '[Rr]eason'
+        done
+        nack 1 0 "\"reasons\":[\"second\",\"first$(printf 'é%.0s' {1..600})\"],\"reject\":true"
+        nack 2 3 '"reasons":[null,"fourth"],"delay_ms":600000'
+        nack 4 5 '"reasons":["fifth",null],"crashed":true,"delay_ms":600000'
+        replies 200
+        while read -r offset expected; do
+                result "$offset?wait=$((offset < 2 ? 30 : 0))s"
+                replies 200 ".error | $expected"
+        done <<'END'
+0 test("^firsté+$") and utf8bytelength == 1023
+1 . == "second"
+2 . == null
+3 . == "fourth"
+4 test(".: fifth$")
+5 length > 0 and (test("fifth") | not)
+END
 }
 
 @test "a result expires, and does not pass to a new topic of the same name" {
@@ -277,6 +372,34 @@ is_cleaned_up() { prints_nothing all_of "$topic"; }
         done <"$BATS_TEST_TMPDIR/jobs"
 }
 
+@test "a wait continues after a split, and after the loss of its leader" {
+        cluster_setup
+        cluster_start 3
+        start_gateway_as other
+        drmqctl topics create "$topic" --partitions 2
+        drmq-send "$topic" --partition 0 --keep-result 1h a b
+        drmq-send "$topic" --partition 1 --keep-result 1h --delay 1h c
+        node_metrics() { for node in $(cluster_live); do drmqctl -b "$(cluster_address "$node")" metrics; done; }
+        has_moved() { http GET "/topics/$topic/partitions/0" && replies 200 ".shard != $shard"; }
+        for offset in 0 1; do
+                receive
+                start_wait "\"1:0\",\"0:$offset\""
+                http GET "/topics/$topic/partitions/0"
+                shard=$(jq -e .shard "$reply")
+                if ((offset == 0)); then
+                        drmqctl shards split "$shard" "$topic:0"
+                        cluster_until 60 has_moved
+                else
+                        cluster_wait_leader "$shard"
+                        cluster_kill "$(cluster_leader "$shard")"
+                fi
+                finish "result $offset" 600000
+                replies 200
+                end_wait
+                replies 200 ".results | map(.value) == [\"result $offset\"]"
+        done
+}
+
 @test "a reader cannot take over the results by creating the group workers" {
         local reader=(-u 'reader:the secret of reader') workers=/consumer-groups/workers/topics/$topic
 
@@ -330,6 +453,11 @@ is_cleaned_up() { prints_nothing all_of "$topic"; }
         result 0 -u 'sender:the secret of sender'
         replies 200 '.value == "private"'
         drmq-send "$topic" unasked
+        start_wait '"0:1"' -u 'sender:the secret of sender'
+        drmqctl acl revoke sender read --topic "drmq-results.$topic"
+        end_wait
+        replies 403
+        allow sender read topic "drmq-results.$topic"
         drmq-send "$topic" --keep-result 1ms brief
         receive -u 'worker:the secret of worker'
         finish smuggled 600000 -u 'worker:the secret of worker'

@@ -94,6 +94,7 @@ POST /consumer-groups/{group}/topics/{topic}/ack 403 200 {"lease":"LEASE"}
 POST /consumer-groups/{group}/topics/{topic}/nack 403 200 {"lease":"LEASE","reject":true}
 GET /consumer-groups/{group}/topics/{topic}/partitions/{partition}/messages/{offset} 403 200
 GET /topics/{topic}/partitions/{partition}/results/{offset} 403 200
+POST /topics/{topic}/results 403 200 {"jobs":["0:0"]}
 GET /consumer-groups/{group}/topics/{topic}/dead-letters 403 200
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/delete 403 200 {"jobs":["0:0"]}
 POST /consumer-groups/{group}/topics/{topic}/dead-letters/retry 403 200 {"jobs":["0:0"]}

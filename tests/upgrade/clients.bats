@@ -139,6 +139,11 @@ status_of() {
         use_node old
         seq 10 | drmq-send newer
         drmq-recv newer -g workers -n 10 --exec 'cat; echo' | cmp - <(seq 10)
+        drmq-send awaited --keep-result 1h --delay 300ms first
+        timeout 60 drmq-recv awaited -g workers -n 2 --exec cat >/dev/null 3>&- &
+        [ "$(drmqctl jobs wait awaited 0 --timeout 1min)" = first ]
+        [ "$(drmq-send awaited --wait-result --delay 300ms second)" = second ]
+        wait $!
         for query in "${queries[@]}"; do
                 # shellcheck disable=SC2086 # several words
                 drmqctl $query >out

@@ -597,9 +597,7 @@ void check_group_why(struct check *k, const void *message) {
 }
 
 /* The right to read a topic includes its results, so a denial names that topic. */
-void check_result_get(struct check *k, const void *message) {
-        const Drmq__Proto__ResultGetRequest *q = message;
-        const uint64_t id = q->partition_id;
+static void need_results(struct check *k, uint64_t id, const char *group) {
         const struct topic_partition *tp;
         char name[RESULT_NAME_SIZE];
 
@@ -609,8 +607,23 @@ void check_result_get(struct check *k, const void *message) {
             !(grants_rights(&k->grants, RESOURCE_TOPIC, result_topic_name(tp->topic->name, name)) &
               RIGHT_READ))
                 deny(k, RIGHT_READ, RESOURCE_TOPIC, tp->topic->name);
-        if (q->group[0])
-                need_group(k, RIGHT_DESCRIBE, q->group, id);
+        if (group[0])
+                need_group(k, RIGHT_DESCRIBE, group, id);
+}
+
+void check_result_get(struct check *k, const void *message) {
+        const Drmq__Proto__ResultGetRequest *q = message;
+
+        need_results(k, q->partition_id, q->group);
+}
+
+void check_result_wait(struct check *k, const void *message) {
+        const Drmq__Proto__ResultWaitRequest *q = message;
+
+        /* The handler rejects a longer list. */
+        for (size_t i = 0; i < MIN(q->n_partition_id, (size_t) RESULT_WAIT_JOBS_MAX); i++)
+                if (i == 0 || q->partition_id[i] != q->partition_id[i - 1])
+                        need_results(k, q->partition_id[i], q->group);
 }
 
 /* The leader checks these rights again when it runs the step. A sender needs no right on the group of its batch. */

@@ -163,6 +163,7 @@ struct broker {
         uint64_t n_queued_sends, n_shed_sends;
         struct list rejects;      /* ordered-reject.c */
         struct list job_calls;    /* job-call.c */
+        struct list job_line;     /* job-call.c: requests that wait for a call */
         struct list id_inquiries; /* id-guard.c */
         /* I4 of id-guard.h: until when a topic is contested. Topics whose ids have the same remainder share an element. */
         usec_t id_contested_usec[251];

@@ -96,6 +96,8 @@ int deliveries_add_member_ids(struct broker *b,
                               struct byte_writer *w);
 /* Returns the id of the batch that waits for a job, or NULL if this leader knows none. */
 const char *batch_of_job(const struct shard *s, uint64_t partition_id, uint64_t offset);
+/* Resumes the requests for results that have waited for a call. */
+void job_calls_resume(struct broker *b);
 void job_calls_free(struct broker *b);
 
 /* offsets.c */

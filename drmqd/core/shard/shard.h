@@ -256,6 +256,7 @@ struct shard {
         bool is_dropping; /* in topics-drop.c: more partitions follow those in flight */
         struct settings_sync *settings; /* the broker's; NULL on shard 0 */
         struct receivers *receivers;    /* the broker's; NULL until the first receive */
+        struct result_waits *result_waits; /* the broker's; NULL until the first wait */
         struct slots *slots;            /* the broker's; NULL on shard 0 */
         struct scheduler *scheduler;    /* the broker's; NULL on shard 0 */
         struct step_runner *steps;      /* the broker's; NULL on shard 0 */

@@ -6,9 +6,7 @@
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/text/job-step.h"
-
-/* A node serves 16 requests about jobs at a time, for all of its clients. */
-#define QUERIES_IN_FLIGHT 4u
+#include "client/result-wait.h"
 
 /* NOLINTNEXTLINE(misc-redundant-expression) */
 static_assert(DRMQ_RESULT_MAX == RESULT_BYTES_MAX, "the header states the limit");
@@ -162,37 +160,37 @@ int client_query_jobs(drmq_client *c,
                       size_t n,
                       job_visitor_t visit,
                       void *userdata) {
-        struct lookup lookups[QUERIES_IN_FLIGHT] = {};
+        struct lookup lookups[RESULT_READS_MAX] = {};
         struct drmq_topic_info *t;
         size_t n_started = 0, next = 0;
         int r;
 
         client_forget(c);
         r = client_find_topic(c, topic, &t);
-        for (struct lookup *l = lookups; l < lookups + QUERIES_IN_FLIGHT; l++) {
+        for (struct lookup *l = lookups; l < lookups + RESULT_READS_MAX; l++) {
                 l->client = c;
                 call_init(&l->call, on_looked_up, l);
         }
         for (size_t n_ended = 0; r >= 0; n_ended++) {
                 struct lookup *l;
 
-                for (; r >= 0 && next < n && n_started < n_ended + QUERIES_IN_FLIGHT; next++) {
+                for (; r >= 0 && next < n && n_started < n_ended + RESULT_READS_MAX; next++) {
                         if (queries[next].is_skipped)
                                 continue;
-                        l = lookups + n_started++ % QUERIES_IN_FLIGHT;
+                        l = lookups + n_started++ % RESULT_READS_MAX;
                         l->number = next;
                         r = lookup_start(l, t, group, queries + next);
                 }
                 if (r < 0 || n_ended == n_started)
                         break;
-                l = lookups + n_ended % QUERIES_IN_FLIGHT;
+                l = lookups + n_ended % RESULT_READS_MAX;
                 r = await_call(c, &l->call);
                 if (r >= 0)
                         r = l->result;
                 if (r >= 0 && !visit(l->number, &l->report, userdata))
                         break;
         }
-        for (struct lookup *l = lookups; l < lookups + QUERIES_IN_FLIGHT; l++) {
+        for (struct lookup *l = lookups; l < lookups + RESULT_READS_MAX; l++) {
                 call_done(&l->call);
                 lookup_clear(l);
         }

@@ -89,6 +89,8 @@ void member_note_run(drmq_member *m,
                      const struct run_report *report);
 /* After a receive: whether job @i must not run before operation_confirm_start() has succeeded. */
 bool operation_awaits_start(const drmq_operation *op, size_t i);
+/* After a receive: whether a failure of job @i makes it a dead letter. */
+bool operation_is_last_attempt(const drmq_operation *op, size_t i);
 /* After an extension: whether job @i has been cancelled, so that its worker should stop and release it. */
 bool operation_is_cancelled(const drmq_operation *op, size_t i);
 /* Confirms that the worker is about to run these jobs. */
@@ -102,6 +104,8 @@ struct nack {
         bool is_exhausted;        /* likewise */
         uint64_t delay_usec;
         const char *reason;
+        const char *const
+                *reasons; /* optional, instead: one for each receipt, which may be empty */
         const struct run_report *runs;
 };
 /* Like drmq_receipts_nack_with_reason(). */
@@ -143,11 +147,22 @@ int operation_await_result(drmq_client *c,
                            uint64_t offset,
                            uint64_t wait_usec,
                            drmq_operation **ret);
-/* Returns the result, or the error text of a dead job. The exit status is 0 unless a command has failed. */
-const void *
-operation_job_result(const drmq_operation *op, size_t *ret_size, uint32_t *ret_exit_status);
 /* The report borrows from @op. */
 void operation_job_report(const drmq_operation *op, struct job_report *ret);
+/* Waits until one of up to RESULT_WAIT_JOBS_MAX jobs has ended. @group is as for client_query_jobs(). */
+int operation_await_results(drmq_client *c,
+                            const char *topic,
+                            const char *group,
+                            const struct job_query *jobs,
+                            size_t n,
+                            uint64_t wait_usec,
+                            drmq_operation **ret);
+/* Reports one of those jobs for each @i, in no particular order. *@ret_number is its index in @jobs. Several may have
+ * ended, also if the operation has failed. Returns its state, or the operation's error if this job has caused it. */
+int operation_job_report_at(const drmq_operation *op,
+                            size_t i,
+                            size_t *ret_number,
+                            struct job_report *ret);
 
 /* The report is valid until it returns. Return false to get no further ones. */
 typedef bool (*job_visitor_t)(size_t i, const struct job_report *report, void *userdata);

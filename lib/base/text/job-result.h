@@ -51,6 +51,9 @@ struct job_result {
         bool is_too_large; /* only that is stored, and the size is 0; all results of a request agree in this */
 };
 
+/* The most jobs that one request waits for. */
+#define RESULT_WAIT_JOBS_MAX 1000u
+
 struct job_query {
         uint32_t partition;
         uint64_t offset;

@@ -218,6 +218,63 @@ TEST(a_result_that_was_too_large_is_an_error_for_old_and_new_clients) {
         server_end(&s, SIGTERM);
 }
 
+struct waits {
+        unsigned n_declined, n_listed;
+};
+
+static void
+on_waited(struct call *, int r, const char *, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__ResultWaitResponse *m = (const void *) answer;
+        struct waits *x = userdata;
+
+        ASSERT_OK(r);
+        ASSERT_EQ(m->n_job, !m->is_declined);
+        ASSERT_TRUE(m->is_declined || m->job[0] == 1);
+        *(m->is_declined ? &x->n_declined : &x->n_listed) += 1;
+}
+
+TEST(a_node_holds_waits_until_a_job_ends_but_leaves_room_for_other_requests) {
+        static struct call calls[600]; /* more than limits.requests */
+        Drmq__Proto__ResultWaitRequest q = DRMQ__PROTO__RESULT_WAIT_REQUEST__INIT;
+        const struct drmq_topic_info *t;
+        struct drmq_lease lease;
+        struct server s = { 0 };
+        struct waits x = {};
+        uint64_t ids[2];
+        drmq_client *c;
+        drmq_member *m;
+
+        server_start(&s);
+        c = client_of(&s);
+        send_numbers(c, "a", 0, 2);
+        m = member_of(c, "g", "a");
+        ASSERT_EQ(drmq_member_poll(m, 1, WAIT_USEC), 1);
+        drmq_member_lease(m, 0, &lease);
+        ASSERT_OK(drmq_topic_describe(c, "a", &t));
+        ids[0] = ids[1] = t->partitions[0].id;
+        q.shard = t->partitions[0].shard;
+        q.partition_id = ids;
+        q.offset = (uint64_t[]){ 1, 0 };
+        q.wait_ms = UINT32_MAX;
+        for (q.n_offset = 0; q.n_offset < 2; q.n_offset++)
+                ASSERT_LT(client_call_to(c, q.shard, FRAME_RESULT_WAIT, &q, pass_on, NULL), 0);
+        q.n_partition_id = 2;
+
+        for (size_t i = 0; i < ELEMENTSOF(calls); i++) {
+                call_init(calls + i, on_waited, &x);
+                ASSERT_OK(call_start(
+                        calls + i, c->roster, q.shard, FRAME_RESULT_WAIT, &q, client_deadline(c)));
+        }
+        ASSERT_OK(drmq_member_ack(m, &lease, 1));
+        ASSERT_OK(drmq_member_flush(m));
+        while (x.n_declined + x.n_listed < ELEMENTSOF(calls))
+                ASSERT_OK(client_run(c, USEC_INFINITY));
+        ASSERT_GT(x.n_listed, 0);
+        drmq_member_free(m);
+        drmq_client_free(c);
+        server_end(&s, SIGTERM);
+}
+
 TEST(a_result_is_stored_with_the_acknowledgement_and_awaited) {
         struct drmq_lease lease;
         struct server s = { 0 };

@@ -166,6 +166,7 @@ static const struct operation operations[] = {
         { &native, FRAME_BATCH_LIST, ROLE_USER, D, 0, REQUEST(BatchList, batch_list, .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_RUNS, ROLE_USER, 0, 0, EMPTY },
         { &native, FRAME_STEP_APPROVE, ROLE_ADMIN, 0, 0, REQUEST(StepApprove, step_approve, .partition_id = ACCESS_PARTITION) },
+        { &native, FRAME_RESULT_WAIT, ROLE_USER, R, 0, REQUEST(ResultWait, result_wait, .n_partition_id = 1, .partition_id = (uint64_t[]){ ACCESS_PARTITION }) },
         { &native, FRAME_RESULT_GET, ROLE_USER, R, 0, REQUEST(ResultGet, result_get, .partition_id = ACCESS_PARTITION) },
         { &native, FRAME_GROUP_LEAVE, ROLE_USER, R, R, REQUEST(GroupLeave, group_leave, .group = "g", PARTITION) },
         { &native, FRAME_GROUPS, ROLE_USER, 0, 0, REQUEST(Groups, groups, .shard = 1) },

@@ -61,6 +61,7 @@ static bool is_exempt_from_relay(uint16_t type) {
         /* These are addressed to a shard, which the request names. */
         case FRAME_GROUPS:
         case FRAME_GROUP_RECEIVE:
+        case FRAME_RESULT_WAIT:
         case FRAME_TRANSACTIONS:
         /* These go to shard 0, to the home of a transactional id, or to any node. */
         case FRAME_MIRROR_CHANGE:

@@ -278,6 +278,30 @@ static bool has_room(struct broker *b, struct conn *c) {
         return n < JOB_CALLS_MAX && reserve_allows(c, RESERVE_JOB_CALLS, 0, n, 1, JOB_CALLS_MAX);
 }
 
+static void leave_line(struct request *r) {
+        list_remove(&r->in_line);
+        request_drop(r);
+}
+
+/* I3. Returns false if the request cannot wait. */
+static bool join_line(struct request *r) {
+        if (!r->conn || r->is_part || (r->type != FRAME_RESULT_GET && r->type != FRAME_RESULT_WAIT))
+                return false;
+        list_append(&r->broker->job_line, &r->in_line);
+        r->on_gone = leave_line;
+        return true;
+}
+
+void job_calls_resume(struct broker *b) {
+        struct request *r;
+
+        while ((r = list_first(&b->job_line, struct request, in_line)) && has_room(b, r->conn)) {
+                list_remove(&r->in_line);
+                r->on_gone = NULL;
+                (r->type == FRAME_RESULT_GET ? handle_result_get : handle_result_wait)(r);
+        }
+}
+
 struct job_call *job_call_new(struct request *r,
                               void **message,
                               uint64_t partition_id,
@@ -300,7 +324,9 @@ struct job_call *job_call_new(struct request *r,
                 return NULL;
         }
         if (!has_room(r->broker, r->conn)) {
-                request_fail(r, DRMQ_ERROR_BUSY, "Too many requests about jobs are in progress");
+                if (!join_line(r))
+                        request_fail(
+                                r, DRMQ_ERROR_BUSY, "Too many requests about jobs are in progress");
                 return NULL;
         }
         call = mem_alloc0(sizeof(*call) + n_items * sizeof(call->items[0]));

@@ -7,6 +7,8 @@
  *
  *  I1  A node has at most JOB_CALLS_MAX calls. Each has at most one read in progress.
  *  I2  A call holds no pointer into a shard while it reads: the shard may go away.
+ *  I3  If there is no room, a client's request for a result is queued instead of rejected, because one entry can end
+ *      the jobs of many callers. The budget for requests limits that queue.
  */
 
 #include "base/text/parse.h"

@@ -20,6 +20,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/jobs/abandoned.h"
 #include "drmqd/core/service/jobs/job-call.h"
+#include "drmqd/core/service/jobs/job-outlook.h"
 #include "drmqd/core/service/jobs/result-index.h"
 #include "drmqd/core/service/jobs/results.h"
 #include "drmqd/core/shard/lag.h"
@@ -66,8 +67,10 @@ static uint64_t job_number(uint32_t partition, uint64_t offset) {
 static uint32_t count_retries(const struct job_call *call) {
         const Drmq__Proto__ResultGetRequest *q = call->message;
         const struct search *x = call->extra;
-        const struct job_run *run = job_run_find(
-                &call->shard->state->groups.ids, x->partition_id, x->offset, q->group[0] ? q->group : nullptr);
+        const struct job_run *run = job_run_find(&call->shard->state->groups.ids,
+                                                 x->partition_id,
+                                                 x->offset,
+                                                 q->group[0] ? q->group : nullptr);
 
         return run ? run->n_retries : 0;
 }
@@ -93,8 +96,9 @@ respond(struct job_call *call, Drmq__Proto__ResultState state, const struct job_
         answer.exit_status = item ? item->row.exit_status : 0;
         answer.attempt = item ? item->row.n_failures : 0;
         answer.stored_ms = item ? (uint64_t) MAX(item->terms.append_ms, INT64_C(0)) : 0;
-        answer.is_letter_deleted = item && state == STATE(DEAD) &&
-                                   !dead_letter_is_left(call->shard->state, call->partition_id, item->offset);
+        answer.is_letter_deleted =
+                item && state == STATE(DEAD) &&
+                !dead_letter_is_left(call->shard->state, call->partition_id, item->offset);
         answer.n_retries = count_retries(call);
         request_answer(call->request,
                        &answer,
@@ -501,20 +505,6 @@ static bool add_topics(struct job_call *call,
         return add_places(call, queue_dead_target(metadata, t), QUEUE_GROUP, only);
 }
 
-/* Whether any of several groups may still establish itself as the one that decides a job. */
-static bool
-is_contested(struct group *first, const struct group *decider, const struct job_terms *terms) {
-        return decider && terms->group == 0 && terms->keep_ms > 0 && group_next_of(first) &&
-               job_group_is_provisional(decider);
-}
-
-static bool is_finished_by_all(struct group *first, uint64_t offset) {
-        for (struct group *g = first; g; g = group_next_of(g))
-                if (!job_is_finished(g, offset))
-                        return false;
-        return true;
-}
-
 /* I1, I3. Return: 0; -ENOMEM. */
 static int search_plan(struct job_call *call,
                        const struct topic *t,
@@ -526,33 +516,21 @@ static int search_plan(struct job_call *call,
         struct search *x = call->extra;
         const uint64_t offset = x->offset;
         const int64_t now_ms = shard_expiry_ms(call->shard);
-        const bool is_open = is_contested(first, g, terms);
-        const bool is_wanted =
-                !g || !(is_open ? is_finished_by_all(first, offset) : job_is_finished(g, offset));
-        const struct waiting *w = g ? group_waiting(g, offset) : NULL;
-        const bool is_running =
-                g && is_wanted && (group_lease(g, offset) || (w && w->state == WAITING_DYING));
+        const struct job_outlook o = job_outlook(call->shard, p, g, offset, terms, now_ms);
         const struct topic_partition *tp = t->partitions[call->partition];
         const bool is_deleted = partition_next_live(p, offset) != offset;
 
         x->topic_id = t->partitions[0]->id;
         x->default_group = by_default ? job_group_hash(by_default->name) : 0;
         x->is_expired =
-                (is_wanted && terms->expires_at_ms != 0 && terms->expires_at_ms <= now_ms) ||
+                (o.is_wanted && terms->expires_at_ms != 0 && terms->expires_at_ms <= now_ms) ||
                 partition_job_has_expired(p, offset, now_ms) ||
                 (is_deleted && job_end_is_expiry(call->shard, tp, offset));
-        if (is_running)
-                x->fallback = STATE(PENDING);
-        else if (job_was_cancelled(&call->shard->state->groups.jobs, p->id, offset) ||
-                 (is_deleted && job_end_is_cancel(call->shard, tp, offset)))
-                x->fallback = STATE(CANCELLED);
-        else
-                x->fallback =
-                        is_wanted && terms->expires_at_ms > now_ms ? STATE(PENDING) : STATE(GONE);
-        /* If the message is gone, it may have named another group, which has finished it. Another group's
-         * result for a contested job counts unless the oldest group is about to finish it. */
-        if (g && is_wanted && terms->expires_at_ms != 0 &&
-            (!is_open || (job_group_is_present(call->shard, g) && !job_is_finished(g, offset))))
+        x->fallback =
+                o.state == STATE(GONE) && is_deleted && job_end_is_cancel(call->shard, tp, offset)
+                        ? STATE(CANCELLED)
+                        : o.state;
+        if (!o.may_have_message)
                 return 0;
 
         call->visit = visit;
@@ -571,7 +549,9 @@ static void search_begin(struct job_call *call, const struct job_terms *terms) {
                 state_topic(broker_metadata_state(call->request->broker), call->topic);
         const struct partition *p = state_partition(call->shard->state, call->partition_id);
         const uint64_t offset = ((const struct search *) call->extra)->offset;
-        const int r = t && call->partition < t->n_partitions && p && offset < p->next_offset ? search_plan(call, t, p, terms) : -ERANGE;
+        const int r = t && call->partition < t->n_partitions && p && offset < p->next_offset
+                              ? search_plan(call, t, p, terms)
+                              : -ERANGE;
 
         if (r == -ERANGE)
                 request_fail(call->request,
