@@ -15,8 +15,10 @@ function cpuUsec() {
   return user + system;
 }
 
-/** Uses `usec` microseconds of CPU time, or writes the time to `fifo`. */
-async function handler({ data: { usec, fifo } }) {
+/** Uses `usec` microseconds of CPU time, or writes the time to `fifo`, or returns the time after `ms`. */
+async function handler({ data: { usec, fifo, ms } }) {
+  if (ms) await sleep(ms);
+  if (ms !== undefined) return now();
   if (fifo) writeFileSync(fifo, String(now()));
   if (usec) for (const end = cpuUsec() + usec; cpuUsec() < end; );
 }
@@ -28,6 +30,7 @@ const sides = {
     return {
       work: () => queue.work(handler, { concurrency }),
       send: (data) => queue.send(data),
+      call: async (data) => (await queue.send(data, { keepResult: "1h" })).result(),
       sendMany: (data, count) => queue.sendMany(Array(count).fill({ data })),
       async hasBacklog() {
         const response = await new Promise((done, fail) => get(`http://${ADDRESS}/consumer-groups/${QUEUE}`, done).on("error", fail));
@@ -38,13 +41,16 @@ const sides = {
     };
   },
   async bullmq() {
-    const { Queue, Worker } = await import("bullmq");
+    const { Queue, QueueEvents, Worker } = await import("bullmq");
     const [host, port] = ADDRESS.split(":");
     const connection = { host, port: Number(port) };
     const queue = new Queue(QUEUE, { connection, defaultJobOptions: { removeOnComplete: true } });
+    const events = process.argv[2] === "result" ? new QueueEvents(QUEUE, { connection }) : undefined;
+    await events?.waitUntilReady();
     return {
       work: () => new Worker(QUEUE, handler, { connection, concurrency, autorun: false }).run(),
       send: (data) => queue.add("job", data),
+      call: async (data) => (await queue.add("job", data, { removeOnComplete: { age: 3600 } })).waitUntilFinished(events),
       sendMany: (data, count) => queue.addBulk(Array(count).fill({ name: "job", data })),
       hasBacklog: async () => (await queue.getJobCountByTypes("wait", "active", "failed")) > 0,
     };
@@ -80,6 +86,13 @@ const commands = {
       times.push(Number(buffer.toString("ascii", 0, readSync(fifo, buffer))) - begin);
     }
     return times.slice(count).sort((a, b) => a - b)[count >> 1];
+  },
+  /** Ten times as many empty jobs go first, to warm up this process. */
+  async result(count) {
+    const times = [];
+    for (let i = 0; i < 10 * count; i++) await side.call({ ms: 0 });
+    while (times.length < count) times.push(await side.call({ ms: 50 }).then((end) => now() - end));
+    return times.sort((a, b) => a - b)[count >> 1];
   },
 };
 console.log((await commands[process.argv[2]](...process.argv.slice(3).map(Number))).toFixed(3));

@@ -4,6 +4,7 @@
     jobs.py work                        becomes a worker; that of DRMQ has two child processes
     jobs.py drain COUNT USEC PID...     prints how many jobs per second the workers PID... finish
     jobs.py start COUNT                 prints the median time from a send to the start of its job, in milliseconds
+    jobs.py result COUNT                likewise from the end of a job of 50 ms until its caller has the result
 """
 
 import json
@@ -30,15 +31,24 @@ def job(order: int | str) -> None:
             pass
 
 
+def sleeper(seconds: float) -> float:
+    time.sleep(seconds)
+    return time.monotonic()
+
+
 if os.environ["SIDE"] == "drmq":
     import drmq
 
     app = drmq.App(queue="tasks", url=f"http://{ADDRESS}", group=QUEUE)
     task = app.task(name="job", queue=QUEUE)(job)
+    awaited = app.task(name="sleeper", queue=QUEUE, keep_result="1h")(sleeper)
     WORKER = ["drmq", "jobs:app", "--processes=2"]
 
     def send(order: int | str, count: int = 1) -> None:
         task.send_many([order] * count)
+
+    def call(seconds: float) -> float:
+        return awaited.send(seconds).result()
 
     def has_backlog() -> bool:
         try:
@@ -53,18 +63,22 @@ else:
     import celery
     import redis
 
-    app = celery.Celery(broker=f"redis://{ADDRESS}")
+    app = celery.Celery(broker=f"redis://{ADDRESS}", backend=f"redis://{ADDRESS}" if "result" in QUEUE else None)
     app.conf.update(
         task_default_queue=QUEUE, task_acks_late=True, task_ignore_result=True, worker_prefetch_multiplier=128,
         worker_disable_rate_limits=True,
     )
     task = app.task(name="job")(job)
+    awaited = app.task(name="sleeper", ignore_result=False)(sleeper)
     WORKER = "celery -A jobs:app worker -l error -P solo --without-mingle --without-gossip --without-heartbeat".split()
     server = redis.Redis.from_url(f"redis://{ADDRESS}")
 
     def send(order: int | str, count: int = 1) -> None:
         for _ in range(count):
             task.delay(order)
+
+    def call(seconds: float) -> float:
+        return float(awaited.delay(seconds).get())
 
     def has_backlog() -> bool:
         return bool(server.llen(QUEUE) or server.hlen("unacked"))
@@ -101,8 +115,14 @@ def start(count: int) -> float:
     return 1000 * statistics.median(times[count:])
 
 
+def result(count: int) -> float:
+    """Ten times as many empty jobs go first, to warm up this process."""
+    for _ in range(10 * count):
+        call(0)
+    return 1000 * statistics.median(-call(0.05) + time.monotonic() for _ in range(count))
+
+
 if __name__ == "__main__":
     if sys.argv[1] == "work":
         os.execv(sys.executable, [sys.executable, "-m", *WORKER])
-    numbers = map(int, sys.argv[2:])
-    print(f"{drain(*numbers) if sys.argv[1] == 'drain' else start(*numbers):.3f}")
+    print(f"{globals()[sys.argv[1]](*map(int, sys.argv[2:])):.3f}")
