@@ -340,6 +340,7 @@ export class App {
         path: this.#client.queuePath(name),
         attempts,
         taskAttempts: fewest(name),
+        attemptsByTask: [...this.#tasks].map(([task, { policy }]) => [task, policy.attempts ?? ATTEMPTS]),
         callbacks,
         limits: this.#limits.get(name) ?? {},
       })),

@@ -76,23 +76,21 @@ export const COMMAND = "node_modules/.bin/drmq-tasks-node";
 export const supervise = (t: TestContext, args: string, env = {}) =>
   start(t, COMMAND, ["app.mjs", "--processes=1", ...args.split(" ")], env);
 
-/** A proxy of the node's gateway. `edit` sees each request, and can change the response. */
+/** A proxy of the node's gateway. `divert` can change each request, and `edit` its response. */
 export async function proxy(
   t: TestContext,
   edit = (path: string, request: string, response: string): string | Promise<string> | { status: number } => response,
+  divert = (path: string, request: string) => [path, request],
 ) {
   const server = http.createServer(async (request, response) => {
-    const body = await text(request).catch(() => "");
-    const inner = http.request(
-      node.url + request.url,
-      { method: request.method, headers: request.headers, agent: false },
-      async (reply) => {
-        const original = await text(reply).catch(() => "");
-        const edited = await edit(request.url ?? "", body, original);
-        if (typeof edited === "string") response.writeHead(reply.statusCode ?? 0).end(edited);
-        else response.writeHead(edited.status).end();
-      },
-    );
+    const [path, body] = divert(request.url ?? "", await text(request).catch(() => ""));
+    const headers = { ...request.headers, "content-length": Buffer.byteLength(body) };
+    const inner = http.request(node.url + path, { method: request.method, headers, agent: false }, async (reply) => {
+      const original = await text(reply).catch(() => "");
+      const edited = await edit(request.url ?? "", body, original);
+      if (typeof edited === "string") response.writeHead(reply.statusCode ?? 0).end(edited);
+      else response.writeHead(edited.status).end();
+    });
     inner.on("error", () => response.destroy()).end(body);
     response.on("close", () => inner.destroy());
   });

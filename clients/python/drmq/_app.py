@@ -360,7 +360,9 @@ class App:
             self.queue(name)._serve()
         tasks = (task for task in self.tasks.values() if served.keys() & self._queues_of(task))
         fewest = min(task._policy.attempts or ATTEMPTS for task in tasks)
-        return Source(queue._gateway, queue.group, served, self._limits_for(served), fewest, self._on_dead.callbacks())
+        by_task: dict[str | None, int] = {name: task._policy.attempts or ATTEMPTS for name, task in self.tasks.items()}
+        limits, callbacks = self._limits_for(served), self._on_dead.callbacks()
+        return Source(queue._gateway, queue.group, served, limits, by_task, fewest, callbacks)
 
     def _limits_for(self, served: Container[str]) -> dict[str, Limits]:
         for name, limits in self._limits.items():

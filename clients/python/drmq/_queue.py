@@ -47,6 +47,7 @@ from ._base.values import (
 from ._jobs import joining
 from ._jobs.job import Backoff, Job, Policy, Process, current
 from ._jobs.messages import BATCH_JOBS, Capturing, Kind, NewJob, batches, message_of, warn_of_replaced_task
+from ._jobs.result_waits import Report, waits_of
 from ._worker.source import Source
 from ._worker.worker import Handler, Worker
 
@@ -180,10 +181,13 @@ class SentJob:
         return result[0]
 
     async def result_async(self, timeout: Duration | None = None) -> Any:
-        """Like `result`. It occupies no thread between its requests."""
+        """Like `result`. The coroutines that wait for jobs of one queue share a few requests and threads."""
         begin, deadline, found = time.monotonic(), deadline_of(timeout), list[str]()
-        while not (result := await self.queue._in_thread(lambda: self._poll(found, deadline, 0))):
-            await asyncio.sleep(min(0.5, 0.005 + (time.monotonic() - begin) / 8))
+        report = None
+        while not (result := await self.queue._in_thread(functools.partial(self._poll, found, deadline, 0, report))):
+            report = await waits_of(self.queue._gateway, self.queue._path).until(found[0], deadline) if found else None
+            if not report:  # the job is in the outbox, the gateway has failed or is old, or the time is over
+                await asyncio.sleep(min(0.5, 0.005 + (time.monotonic() - begin) / 8, deadline - time.monotonic()))
         return result[0]
 
     def status(self) -> JobStatus:
@@ -252,21 +256,18 @@ class SentJob:
     def _position(self, seconds: float) -> str:
         return self.id if is_position(self.id) else self._info(seconds).job
 
-    def _result_path(self, seconds: float) -> str:
-        return self._path_of(self._position(seconds))
-
-    def _poll(self, found: list[str], deadline: float, wait: float) -> tuple[Any] | None:
-        """`found` keeps the path of the result for the next poll."""
+    def _poll(self, found: list[str], deadline: float, wait: float, reply: Report | None = None) -> tuple[Any] | None:
+        """`found` keeps the job's position for the next poll. With `reply`, the gateway has already been asked."""
         try:
             if not found:
-                found.append(self._result_path(max(0, min(wait, deadline - time.monotonic()))))
+                found.append(self._position(max(0, min(wait, deadline - time.monotonic()))))
             wait = max(0, min(wait, deadline - time.monotonic()))
-            path = f"{found[0]}?wait_ms={self.queue._wait_ms(wait)}"
-            reply = self.queue._gateway.retry("GET", path, seconds=wait, wait=wait)
+            path = f"{self._path_of(found[0])}?wait_ms={self.queue._wait_ms(wait)}"
+            reply = reply or self.queue._gateway.retry("GET", path, seconds=wait, wait=wait)
             if reply["state"] in ("gone", "cancelled") and self._replaces is not None:
                 with contextlib.suppress(JobNotFound):  # the cluster forgets in time where a replaced position leads
-                    if (path := SentJob(self.queue, f"id:{as_text(self._replaces)}")._result_path(wait)) != found[0]:
-                        found[0] = path
+                    if (newest := SentJob(self.queue, f"id:{as_text(self._replaces)}")._position(wait)) != found[0]:
+                        found[0] = newest
                         return None
         except GatewayError as error:
             if error.retriable and time.monotonic() < deadline:

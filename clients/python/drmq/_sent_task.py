@@ -13,6 +13,7 @@ from ._base.errors import Error, GatewayError, JobNotFound, NoResult, ResultTime
 from ._base.values import (
     Duration,
 )
+from ._jobs.result_waits import Report
 from ._models import Typed
 from ._outbox import sending
 from ._queue import JobInfo, JobStatus, SentJob, is_position
@@ -115,9 +116,9 @@ class SentTask[R](SentJob):
             raise JobNotFound(f"Job {self.id} of queue {self.queue.name} has not been forwarded")
         return super()._info(seconds)
 
-    def _poll(self, found: list[str], deadline: float, wait: float) -> tuple[Any] | None:
+    def _poll(self, found: list[str], deadline: float, wait: float, reply: Report | None = None) -> tuple[Any] | None:
         try:
-            return super()._poll(found, deadline, wait)
+            return super()._poll(found, deadline, wait, reply)
         except JobNotFound as error:
             if not self._was_in_outbox:
                 raise

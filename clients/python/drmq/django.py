@@ -291,13 +291,15 @@ class DjangoApp(_app.App):
         used = {*names, *(task.queue for task in self.tasks.values())}
         if self._backend.queues and (unknown := used - self._backend.queues):
             raise ValueError(f"The queue {min(unknown)} is not among the QUEUES of the setting TASKS")
-        attempts = [policy.attempts or 1 for policy in (self._policy, *(t._policy for t in self.tasks.values()))]
+        policies = [(None, self._policy), *((name, task._policy) for name, task in self.tasks.items())]
+        attempts = {name: policy.attempts or 1 for name, policy in policies}
         for name in names:
             self.queue(name)._serve()
-        queue, most = self.queue(names[0]), max(_app.ATTEMPTS, *attempts)
+        queue, most = self.queue(names[0]), max(_app.ATTEMPTS, *attempts.values())
         limits = self._limits_for(names) if self._backend.queues else self._limits  # without QUEUES, any may be used
         callbacks = self._on_dead.callbacks(loads_tasks=True)
-        return Source(queue._gateway, queue.group, dict.fromkeys(names, most), limits, min(attempts), callbacks)
+        fewest = min(attempts.values())
+        return Source(queue._gateway, queue.group, dict.fromkeys(names, most), limits, attempts, fewest, callbacks)
 
     def _find(self, name: str) -> Task[..., Any]:
         if name not in self.tasks and name != STARTER:
@@ -491,7 +493,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             return result
         queue, position, path, info = self._locate(result_id)
         try:
-            reply = queue._request("GET", queue.job(position)._result_path(queue._seconds))
+            job = queue.job(position)
+            reply = queue._request("GET", job._path_of(job._position(queue._seconds)))
         except GatewayError as error:
             if error.retriable or error.status in (401, 403):
                 raise

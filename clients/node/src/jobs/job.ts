@@ -103,13 +103,17 @@ export interface Message {
   crashed?: boolean;
   /** The broker must know of the start before the job runs. */
   confirm?: boolean;
+  /** With `confirm`: whether it is the group's last attempt. A gateway of DRMQ 0.10.0 omits it. */
+  last_attempt?: boolean;
   lease: string;
 }
 
-/** The strings are JSON. Jobs with the same route and fields share a request. */
+/** The strings are JSON, unless they are described. Jobs with the same route and fields share a request. */
 export type Outcome = {
   route: "ack" | "nack" | "release";
   fields?: string;
+  /** Of a nack, as plain text. */
+  reason?: string;
   result?: string;
   followUps?: string;
   log?: string;
@@ -132,10 +136,10 @@ export class UnknownTask extends DrmqError {}
 
 function decline({ delivery }: Message, { message }: UnknownTask): Outcome {
   const delay_ms = Math.min(1000 * 2 ** delivery, DECLINE_MS_MAX);
-  const fields = `,${encode({ reason: Buffer.from(message).toString("utf8", 0, 1020), delay_ms }).slice(1, -1)}`;
   return {
     route: "nack",
-    fields,
+    fields: `,"delay_ms":${delay_ms}`,
+    reason: Buffer.from(message).toString("utf8", 0, 1020),
     isDeclined: true,
     log: `is left to another worker, and is due again in ${delay_ms / 1000} s: ${message}`,
   };
@@ -156,7 +160,8 @@ export function failure(policy: Policy, message: Message, text: string, error?: 
     error !== undefined && !(error instanceof Retry || error instanceof PermanentFailure) && isFromStop(error);
   return {
     route: "nack",
-    fields: `,${encode({ reason, reject, delay_ms }).slice(1, -1)}`,
+    fields: `,${encode({ reject, delay_ms }).slice(1, -1)}`,
+    reason,
     log: `failed in attempt ${attempt}${next}: ${text}`,
     isExcusable,
   };

@@ -25,10 +25,11 @@ import {
   rejectOptions,
   unstored,
 } from "../base/values.js";
-import { type Client, SOCKETS_MAX, topicPath } from "./client.js";
+import { type Client, SOCKETS_MAX, capturing, topicPath } from "./client.js";
 import { runningJobs } from "./job.js";
+import { ResultWaits } from "./result-waits.js";
 
-// Further callers poll without waiting, so that connections stay free.
+// Of waits that cannot share a request, as those for batches. Further ones poll, so that connections stay free.
 const LONG_POLLS_MAX = SOCKETS_MAX / 2;
 const OUTBOX_POLL_MS = 50;
 
@@ -136,20 +137,38 @@ async function poll<T>(client: Client, path: string, left: number, signal?: Abor
   }
 }
 
+const resultPath = (topic: string, position: string) =>
+  `${topicPath(topic)}/partitions/${position.replace(":", "/results/")}`;
+const waitsByConnection = new WeakMap<object, Map<string, ResultWaits>>();
+
+/** Like `poll` for the job at `position`, but it shares a request with other jobs if it can. */
+async function pollJob<T>(client: Client, topic: string, position: string, left: () => number, signal?: AbortSignal) {
+  if (left() > 0 && !capturing.connection) {
+    const { connection } = client;
+    const byTopic = waitsByConnection.get(connection) ?? new Map<string, ResultWaits>();
+    const waits = byTopic.get(topic) ?? new ResultWaits(connection.address, `${topicPath(topic)}/results`);
+    waitsByConnection.set(connection, byTopic.set(topic, waits));
+    const reply = await waits.until(position, left(), signal);
+    if (reply) return reply as T;
+    signal?.throwIfAborted();
+  }
+  return poll<T>(client, resultPath(topic, position), left(), signal);
+}
+
 type Requester = <T>(call: Call) => Promise<T>;
-type PathFinder = (request: Requester) => Promise<string | undefined>;
+type JobFinder = (request: Requester) => Promise<string | undefined>;
 
 /**
- * Polls `path` until its response has a final state. A function finds the path first, within the same timeout. If the
- * job is gone, `findOther` can name another.
+ * Waits for a final state. `target` is the path of a batch, or a function that finds the position of a job, within the
+ * same timeout. If the job is gone, `findOther` can name another.
  */
 export async function awaitEnd<T extends { state: string }>(
   client: Client,
   topic: string,
   name: string,
-  path: string | PathFinder,
+  target: string | JobFinder,
   options: WaitOptions,
-  findOther?: PathFinder,
+  findOther?: JobFinder,
 ): Promise<T> {
   if (typeof options !== "object") throw new TypeError('Pass options such as { timeout: "30s" }');
   const { timeout, signal, ...unknown } = options;
@@ -159,17 +178,21 @@ export async function awaitEnd<T extends { state: string }>(
   const wouldBlock = left() > 0 && runningJobs.getStore()?.wouldBlock(client, topic);
   const once: Requester = (call) =>
     client.connection.gateway.once({ ...call, timeout: Math.min(RESPONSE_MS, left() + 5000), signal });
+  const wait = wouldBlock ? () => 0 : left;
+  let position: string | undefined;
   const ask = async (): Promise<T> => {
-    if (typeof path !== "string") path = (await path(once)) ?? path;
-    if (typeof path !== "string") return { state: "pending" } as T;
-    const reply = await poll<T>(client, path, wouldBlock ? 0 : left(), signal);
+    if (typeof target === "string") return poll<T>(client, target, wait(), signal);
+    position ??= await target(once);
+    if (position === undefined) return { state: "pending" } as T;
+    const reply = await pollJob<T>(client, topic, position, wait, signal);
     const other = ["gone", "cancelled"].includes(reply.state) && (await findOther?.(once));
-    if (!other || other === path) return reply;
-    path = other;
+    if (!other || other === position) return reply;
+    position = other;
     return ask();
   };
   for (let round = 0; ; round++) {
     signal?.throwIfAborted();
+    const begin = performance.now();
     const reply = await ask().catch(async (error: unknown) => {
       if (!isRetriable(error) || left() === 0) throw error;
       await backoff(round, signal);
@@ -185,7 +208,8 @@ export async function awaitEnd<T extends { state: string }>(
     }
     const hint = reply.state === "sending" ? ". Its jobs have not all been sent; see drmqctl batches list" : "";
     if (left() === 0) throw new ResultTimeout(`${name} has not ended in time${hint}`);
-    await sleep(Math.min(1000, 25 * 2 ** round, left()));
+    const pause = Math.min(1000, 25 * 2 ** round) - (performance.now() - begin); // none after a long poll
+    if (pause > 0) await sleep(Math.min(pause, left()));
   }
 }
 
@@ -367,7 +391,6 @@ export function sentJob<Result>(
     return undefined;
   };
   const locate = async (request?: Requester) => (isPosition(id) ? id : (await find(request)).job);
-  const path = (position: string) => `${topicPath(topic)}/partitions/${position.replace(":", "/results/")}`;
   const name = `Job ${id} of queue ${topic}`;
   const checkTask = (other: string | undefined) => {
     if (task && other && other !== task) throw new NoResult(`${name} belongs to task ${other}, not to ${task}`);
@@ -387,13 +410,13 @@ export function sentJob<Result>(
     return position;
   };
   // The cluster forgets in time where a replaced position leads.
-  const findNewest: PathFinder = (request) =>
-    findJob(client, topic, `id:${replaces}`, request).then(({ job }) => path(job), unlessNotFound);
+  const findNewest: JobFinder = (request) =>
+    findJob(client, topic, `id:${replaces}`, request).then(({ job }) => job, unlessNotFound);
   return {
     id,
     duplicate,
     async result(options = {}) {
-      const findPath = (request: Requester) => locateOwn(request).then(path, unlessInOutbox);
+      const findOwn = (request: Requester) => locateOwn(request).catch(unlessInOutbox);
       const {
         state,
         status,
@@ -404,7 +427,7 @@ export function sentJob<Result>(
         client,
         topic,
         name,
-        findPath,
+        findOwn,
         options,
         replaces === undefined ? undefined : findNewest,
       );
@@ -430,7 +453,7 @@ export function sentJob<Result>(
         snoozes,
         progress,
         error,
-      } = await client.request<ResultReply>({ method: "GET", path: path(position) });
+      } = await client.request<ResultReply>({ method: "GET", path: resultPath(topic, position) });
       return {
         state: status,
         attempt,

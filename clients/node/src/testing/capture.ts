@@ -37,7 +37,7 @@ type NewBatch = {
   keep_ms?: number;
 };
 
-const fieldsOf = ({ fields = "" }: Outcome) => JSON.parse(`{${fields.slice(1)}}`);
+const fieldsOf = ({ fields = "", reason }: Outcome) => ({ reason, ...JSON.parse(`{${fields.slice(1)}}`) });
 
 /** Keeps the error itself, of which an outcome has only the text. */
 class CapturingJob extends RunningJob {

@@ -2,7 +2,7 @@
 // Reports the outcomes of a worker's jobs to the gateway, with one request for many jobs.
 import { GatewayError, isRetriable } from "../base/errors.js";
 import { backoff } from "../base/gateway.js";
-import { takeBatch } from "../base/values.js";
+import { encode, takeBatch } from "../base/values.js";
 import { type Outcome, RESULT_BYTES_MAX, failure } from "../jobs/job.js";
 import { type Keeper, LEASES_MAX } from "./leases.js";
 import { endOf, runsField } from "./runs.js";
@@ -27,8 +27,8 @@ interface Owner {
   forget(jobs: HeldJob[]): void;
 }
 
-/** Where a job goes among the unreported ones: at the end, at the front, or into a request of its own. */
-type Place = "last" | "first" | "alone";
+/** Where a job goes among the unreported ones: at the end, at the front, by itself, or among those with its reason. */
+type Place = "last" | "first" | "alone" | "by reason";
 
 /** Returns the members of a request that have an item for each job, as JSON with a leading comma. */
 function listsOf(jobs: HeldJob[]): string {
@@ -36,6 +36,9 @@ function listsOf(jobs: HeldJob[]): string {
   let text = "";
   if (jobs.some((job) => job.outcome.result)) text += `,"results":${list("result")}`;
   if (jobs[0].outcome.followUps) text += `,"follow_ups":${list("followUps")}`;
+  const reasons = jobs.map((job) => job.outcome.reason);
+  if (reasons.some((reason) => reason !== reasons[0])) text += `,"reasons":${encode(reasons)}`;
+  else if (reasons[0] !== undefined) text += `,"reason":${encode(reasons[0])}`;
   return text;
 }
 
@@ -52,9 +55,10 @@ export class Reporter {
   constructor(readonly owner: Owner) {}
 
   add(job: HeldJob, outcome: Outcome, place: Place = "last"): void {
-    const { route, fields, result, followUps, log } = outcome;
+    const { route, fields, result, followUps, reason, log } = outcome;
     const content = followUps ? "follow" : result ? "result" : "";
-    const key = `${job.source.path} ${route} ${content} ${place === "alone" ? job.id : ""} ${fields}`;
+    const own = place === "alone" ? job.id : place === "by reason" ? encode(reason) : "";
+    const key = `${job.source.path} ${route} ${content} ${own} ${fields}`;
     const jobs = this.#requests.get(key);
     if (!jobs) this.#requests.set(key, [job]);
     else if (place === "first") jobs.unshift(job);
@@ -78,7 +82,11 @@ export class Reporter {
   /** The jobs that do not fit go behind the other requests. */
   #takeRequest(): HeldJob[] {
     const [[key, rest]] = this.#requests;
-    const jobs = takeBatch(rest, RESULT_BYTES_MAX, ({ outcome }) => (outcome.result ?? "") + (outcome.followUps ?? ""));
+    const jobs = takeBatch(
+      rest,
+      RESULT_BYTES_MAX,
+      ({ outcome }) => outcome.reason ?? (outcome.result ?? "") + (outcome.followUps ?? ""),
+    );
     this.#requests.delete(key);
     if (rest.length > 0) this.#requests.set(key, rest);
     return jobs;
@@ -102,6 +110,11 @@ export class Reporter {
       }
       if (isRetriable(error) && performance.now() < this.#giveUpAt) return this.#tryAgain(jobs, error);
       if (!isRetriable(error) && (outcome.result || outcome.followUps)) return this.#findRejected(jobs, error);
+      if (!isRetriable(error) && jobs.some((job) => job.outcome.reason !== outcome.reason)) {
+        // A gateway of DRMQ 0.10.0 takes only one reason, and another may limit the size of a request.
+        for (const job of jobs) this.add(job, job.outcome, "by reason");
+        return;
+      }
       log(`Cannot ${outcome.route} ${jobs.length} jobs, so they will run again: ${error}`);
       keeper.drop(source.path, leasesOf(jobs));
       this.owner.abort(error);

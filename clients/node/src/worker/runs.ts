@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // How a job appears in the log and in the history of runs: its task, its times, and the job that it came from.
 import { PARENT_HEADER, SCHEDULE_HEADER, TASK_HEADER, encode } from "../base/values.js";
-import type { Outcome } from "../jobs/job.js";
-import type { HeldJob } from "./worker.js";
+import type { Message, Outcome } from "../jobs/job.js";
+import type { HeldJob, Source } from "./worker.js";
 
 const NAME_MAX = 255;
 // It finds most names without parsing the arguments.
@@ -17,13 +17,23 @@ function headerJson(value: unknown): string {
   return typeof last === "string" ? jsonOf(last) : "null";
 }
 
-export function taskOf({ source, message }: HeldJob): string | undefined {
+export function taskOf({ source, message }: Pick<HeldJob, "source" | "message">): string | undefined {
   try {
     const task: unknown = source.taskAttempts && JSON.parse(message.value ?? "").task;
     return typeof task === "string" ? task : undefined;
   } catch {
     return undefined;
   }
+}
+
+/** Returns those of the messages that await a confirmation although they have attempts to spare. */
+export function withSpareAttempts(source: Source, messages: Message[]): Message[] {
+  const candidates = messages.filter((message) => message.confirm && message.last_attempt === false);
+  const attempts = new Map(candidates.length > 0 ? source.attemptsByTask : []);
+  return candidates.filter((message) => {
+    const task = PLAIN_TASK.exec(message.value ?? "")?.[1].slice(1, -1) ?? taskOf({ source, message });
+    return (message.attempt ?? Infinity) < (attempts.get(task ?? "") ?? 0);
+  });
 }
 
 export function nameOf(job: HeldJob): string {

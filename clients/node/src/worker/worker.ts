@@ -18,7 +18,7 @@ import { CONNECTING, type Keeper, type KeeperEvent, LEASES_MAX, LeaseKeeper, typ
 import { LetterReader } from "./letters.js";
 import { Pace } from "./pace.js";
 import { Reporter } from "./reporter.js";
-import { nameOf } from "./runs.js";
+import { nameOf, withSpareAttempts } from "./runs.js";
 import { watchSettings } from "./settings.js";
 import { SignalWait } from "./signal-wait.js";
 import { type Isolation, PARKED_MS, Suspects } from "./suspects.js";
@@ -42,6 +42,7 @@ export type Source = {
   path: string;
   attempts?: number;
   taskAttempts?: number;
+  attemptsByTask?: [task: string, attempts: number][];
   limits: Limits;
   callbacks?: [task: string, onDead: Template | null][];
 };
@@ -512,6 +513,7 @@ export class Worker {
       const isFull = count > 1 && reply.messages.length === count;
       if (isFull) this.#aheadMs = Math.min(WAITING_MS / 2, Math.max(AHEAD_MS, 2 * (performance.now() - begin)));
       receiver.failures = 0;
+      await this.#confirmSpare(keeper, source, reply.messages);
       this.#accept(source, reply);
       if (this.#isIsolating) receiver.supply = "suspects";
       else receiver.supply = isFull ? "backlog" : "ordinary";
@@ -529,6 +531,18 @@ export class Worker {
     }
     this.runner.dispatch();
     if (receiver.failures > 0) await backoff(receiver.failures - 1, this.#stopper.signal);
+  }
+
+  /**
+   * The broker asks for a confirmation from the attempt on that is the last for any task. A job that has further
+   * attempts need not wait for its own, so one request confirms all such jobs. If that fails, each is confirmed alone.
+   */
+  async #confirmSpare(keeper: Keeper, source: Source, messages: Message[]): Promise<void> {
+    const spare = withSpareAttempts(source, messages);
+    if (spare.length === 0 || this.isStopping) return;
+    const leases = spare.map(({ lease }) => lease);
+    const stale = new Set(await keeper.settle(source.path, "start", leases, "").catch(() => leases));
+    for (const message of spare) message.confirm = stale.has(message.lease);
   }
 
   #accept(source: Source, { messages, paused, warning, limited }: Received): void {

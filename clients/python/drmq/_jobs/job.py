@@ -96,7 +96,7 @@ class Policy(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """Jobs of one queue with equal outcomes share a request."""
+    """Jobs of one queue share a request if their outcomes differ at most in `reason`."""
 
     route: str
     fields: str = ""
@@ -106,6 +106,8 @@ class Outcome(NamedTuple):
     is_declined: bool = False  # a nack that uses no attempt
     is_excusable: bool = False  # a stop signal has reached the job's programs or its process
     is_snoozed: bool = False
+    reason: str = ""  # of a nack, as JSON
+    has_reasons: bool = False  # they have moved to the jobs
 
     def end(self) -> str | None:
         """How the job's run has ended, if it counts as one."""
@@ -149,7 +151,7 @@ class Job:
     _deadline = 0.0  # of the lease; 0 once it is known to have ended
     _since = 0.0  # when it was received, and later when it was started
     _began = _ended = 0.0  # of its run, by the monotonic clock; 0 if unknown
-    _result = _follow_up = _progress = _sent_progress = ""  # as JSON for the gateway
+    _result = _follow_up = _reason = _progress = _sent_progress = ""  # as JSON for the gateway
     _chained: dict[str, list[str]] | None = None
     _async_task: JobTask | None = None  # if it has an async hook
     _handler_variables: dict[contextvars.ContextVar[Any], tuple[Any, Any]] | None = None  # see hooks.isolate
@@ -304,7 +306,7 @@ class Job:
             return RELEASE
         delay_ms = min(1000 << min(self.delivery, 20), DECLINE_MS_MAX)
         log.warning("Job %s is left to another worker, and is due again in %g s: %s", self, delay_ms / 1000, error)
-        return Outcome("nack", f',"reason":{reason_json(str(error))},"delay_ms":{delay_ms}', is_declined=True)
+        return Outcome("nack", f',"delay_ms":{delay_ms}', is_declined=True, reason=reason_json(str(error)))
 
     def _failure(self, error: BaseException) -> Outcome:
         if isinstance(error, UnknownTask):
@@ -326,7 +328,7 @@ class Job:
         )
         reason = describe(error, REASON_BYTES_MAX)
         delay = "" if delay_ms is None else f',"delay_ms":{delay_ms}'
-        return Outcome("nack", f',"reason":{reason_json(reason)},"reject":{encode(is_last)}{delay}')
+        return Outcome("nack", f',"reject":{encode(is_last)}{delay}', reason=reason_json(reason))
 
 
 class TaskJob(Job):

@@ -25,7 +25,7 @@ from .._base.gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
 from .._base.log import log
 from .._base.signals import BLAME_SECONDS, handle
 from .._base.values import Duration, encode, milliseconds
-from .._jobs.job import RELEASE, Job, Outcome, Policy, TaskJob
+from .._jobs.job import PLAIN_TASK, RELEASE, Job, Outcome, Policy, TaskJob
 from .health import CONNECTING
 from .isolation import ALONE_JOBS, ALONE_SECONDS, SPARE_ATTEMPTS, Isolation, Stage
 from .keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
@@ -35,7 +35,7 @@ from .runs import runs_field
 from .settings import differences
 from .source import ScheduleOwner, Source
 
-REPORT_SIZE_MAX = 400_000  # characters of results and follow-ups in a request for several jobs
+REPORT_SIZE_MAX = 400_000  # characters of results, follow-ups and reasons in a request for several jobs
 # A worker fetches the jobs for this much time ahead, or for two round trips. It returns those that wait much longer.
 AHEAD_SECONDS = 0.05
 WAITING_SECONDS = 1.0
@@ -462,6 +462,7 @@ class LeaseHolder:
         queue = jobs[0].queue
         path = self._path(queue)
         extended_until = functools.partial(self._extended_until, now)
+        self._confirm_spare(queue, jobs)
         self._keeper.send({job._serial: (path, job._message["lease"], "confirm" in job._message) for job in jobs})
         for job in jobs:
             job._since = now
@@ -485,6 +486,29 @@ class LeaseHolder:
             self._waiting.extend(jobs)
             self._advance()
         return bool(crashed)
+
+    def _has_spare_attempt(self, job: Job) -> bool:
+        match = PLAIN_TASK.match(job._message.get("value") or "")
+        attempts = self._source.attempts_by_task
+        return job.attempt < attempts.get(match[1] if match else job.task, attempts.get(None, 0))
+
+    def _confirm_spare(self, queue: str, jobs: list[Job]) -> None:
+        """The broker asks for a confirmation from the attempt on that is the last for any task.
+
+        A job that has further attempts need not wait for its own, so one request confirms all such jobs. If that fails,
+        each is confirmed alone. A gateway of DRMQ 0.10.0 does not say whether an attempt is the group's last.
+        """
+        spare = [job for job in jobs if job._message.get("last_attempt") is False and self._has_spare_attempt(job)]
+        if not spare or self._stopping.is_set():
+            return
+        with contextlib.suppress(GatewayError):
+            stale = self._post(queue, Outcome("start"), spare, self._brief_seconds())
+            for job in set(spare).difference(stale):
+                del job._message["confirm"]
+
+    def _brief_seconds(self) -> float:
+        """The time limit of a request that must leave time to extend the leases."""
+        return min(RESPONSE_SECONDS, max(1, self._lease_ms / 3000))
 
     def _extended_until(self, received: float) -> float:
         """The end of a lease that the keeper has extended."""
@@ -564,6 +588,9 @@ class LeaseHolder:
             if self._signal_wait.hold(job, outcome):
                 return
             outcome = outcome._replace(is_excusable=False)
+        if outcome.reason:
+            job._reason = outcome.reason
+            outcome = outcome._replace(reason="", has_reasons=True)
         if (key := (job.queue, outcome)) not in self._outcomes:
             self._outcomes[key] = deque()
             self._has_outcomes.notify()
@@ -576,6 +603,9 @@ class LeaseHolder:
             body += f',"results":[{",".join(job._result or "null" for job in jobs)}]'
         if outcome.has_follow_ups:
             body += f',"follow_ups":[{",".join(job._follow_up for job in jobs)}]'
+        if outcome.has_reasons:
+            reasons = [job._reason for job in jobs]
+            body += f',"reasons":[{",".join(reasons)}]' if len(set(reasons)) > 1 else f',"reason":{reasons[0]}'
         path = f"{self._path(queue)}/{outcome.route}"
         headers = {"Drmq-Decline": "1"} if outcome.is_declined else {}
         if outcome.route == "nack" and self._source.task_attempts:  # one task's failures must not pause the others
@@ -624,7 +654,7 @@ class LeaseHolder:
             size = 0
             jobs: list[Job] = []
             while rest and len(jobs) < (1 if outcome.is_single else LEASES_MAX):
-                size += len(rest[0]._result) + len(rest[0]._follow_up)
+                size += len(rest[0]._result) + len(rest[0]._follow_up) + len(rest[0]._reason)
                 if jobs and size > REPORT_SIZE_MAX:
                     break
                 jobs.append(rest.popleft())
@@ -663,6 +693,8 @@ class LeaseHolder:
                 self._report_failures = self._report_failures + 1
             elif (outcome.has_results or outcome.has_follow_ups) and not error.retriable:
                 again = outcome._replace(is_single=True) if len(jobs) > 1 else self._unstored(jobs[0], error)
+            elif outcome.has_reasons and not error.retriable:
+                return self._split_by_reason(outcome, jobs)
             else:
                 log.error("Cannot %s %d jobs, so they will run again: %s", outcome.route, len(jobs), error)
                 self._fail(error)
@@ -682,6 +714,13 @@ class LeaseHolder:
             self._has_room.notify_all()
             self._has_outcomes.notify()
 
+    def _split_by_reason(self, outcome: Outcome, jobs: list[Job]) -> None:
+        """A gateway of DRMQ 0.10.0 takes only one reason, and another may limit the size of a request."""
+        with self._lock:
+            for job in jobs:
+                fields, job._reason = f'{outcome.fields},"reason":{job._reason}', ""
+                self._settle(job, outcome._replace(fields=fields, has_reasons=False))
+
     def _unstored(self, job: Job, error: GatewayError) -> Outcome:
         job._policy = self._policy_of(job)
         what = "the jobs that it enqueued" if job._follow_up else "its result"
@@ -695,7 +734,7 @@ class LeaseHolder:
         if any(progress):
             fields += f',"progress":[{",".join(text or "null" for text in progress)}]'
         try:
-            stale = set(self._post(queue, Outcome("extend", fields), jobs, min(RESPONSE_SECONDS, max(1, lease / 3))))
+            stale = set(self._post(queue, Outcome("extend", fields), jobs, self._brief_seconds()))
         except GatewayError as error:
             self._warn("extend", error)
             return False

@@ -2,6 +2,7 @@
 """What a worker needs of its queue or its app."""
 
 import threading
+from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
 from .._base.gateway import Gateway
@@ -16,6 +17,7 @@ class Source(NamedTuple):
     group: str
     attempts: dict[str, int | None]
     limits: dict[str, Limits]
+    attempts_by_task: Mapping[str | None, int] = frozendict()  # None stands for tasks that are loaded on demand
     task_attempts: int | None = None  # the fewest that any of their tasks has; None: the jobs are not tasks
     callbacks: Callbacks | None = None  # for on_dead
 
