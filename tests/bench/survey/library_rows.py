@@ -80,7 +80,7 @@ class App:
                 shutil.copy(APPS / "tasks.mjs", lab.directory)
             self.sender, self.worker = ["node", "tasks.mjs", "send"], ["node", BUILT / "node/dist/command.js", "tasks.mjs"]
         else:
-            self.sender, self.worker = [PYTHON, APPS / "tasks.py"], [PYTHON, "-m", "drmq", "tasks:app"]
+            self.sender, self.worker = [PYTHON, "-c", "import tasks; tasks.main()"], [PYTHON, "-m", "drmq", "tasks:app"]
         self.worker += ["--processes=2", *option.get("worker", "").split()]
 
     @contextlib.contextmanager
@@ -169,5 +169,6 @@ for library in LANGUAGES:
     add(f"{library}-argument", drain, 100, {"handler": "parse", "argument": "text"},
         {name: {"handler": "empty", "argument": name} for name in ("rows", "dates")})
 add("python-model", drain, 1000, {"argument": "order"}, MODELS)
+add("python-framework", drain, 4000, {}, {"django": {"django": True, "feature": "app_task"}})
 add("python-django", drain, 1000, {"django": True}, DJANGO)
 add("python-django-send", send, 500, {"django": True}, {"app-task": {"feature": "app_task"}})

@@ -86,10 +86,11 @@ export class Codec {
     const prototype: object | null = Object.getPrototypeOf(value);
     if (prototype === null || Object.getPrototypeOf(prototype) === null) {
       const copy: Record<string, unknown> = { ...value };
-      for (const key of Object.keys(copy)) {
+      for (const key in copy) {
         const item = copy[key];
+        if (typeof item === "string" || Number.isFinite(item) || !Object.hasOwn(copy, key)) continue;
         if (item === undefined) delete copy[key];
-        else if (typeof item !== "string" && !Number.isFinite(item)) copy[key] = this.encode(item, depth + 1);
+        else copy[key] = this.encode(item, depth + 1);
       }
       return "$type" in value ? { $type: "object", value: Object.entries(copy) } : copy;
     }

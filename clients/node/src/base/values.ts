@@ -145,8 +145,12 @@ function isPlain(value: unknown, depth: number): boolean {
   if (depth > 200 || "toJSON" in value || Symbol.toStringTag in value) return false;
   if (Array.isArray(value)) return value.every((item) => isPlain(item, depth + 1));
   if (Object.getPrototypeOf(value) !== Object.prototype) return false;
-  const items = Object.values(value);
-  return items.length > 0 ? items.every((item) => isPlain(item, depth + 1)) : !lostClass(value);
+  let isEmpty = true;
+  for (const key in value) {
+    if (!isPlain((value as Record<string, unknown>)[key], depth + 1)) return false;
+    isEmpty = false;
+  }
+  return !isEmpty || !lostClass(value);
 }
 
 /** Like `encode`, for the data or the result of a job. It rejects a value whose content would be lost. */

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The Python app of library_rows.py. As a program, it carries out a verb for each line of its input."""
+"""The Python app of library_rows.py. Its function main carries out a verb for each line of its input."""
 import asyncio
 import dataclasses
 import datetime
@@ -142,8 +142,3 @@ def main() -> None:
         numbers = range(end, end := end + int(count))
         many(numbers) if verb == "many" else asyncio.run(globals()[verb](numbers))
         print(flush=True)
-
-
-if __name__ == "__main__":
-    import tasks  # a task of Django is named after its module
-    tasks.main()
