@@ -12,7 +12,7 @@ shopt -s inherit_errexit
 comparisons=(
         kafka-{small,large,synced,consume,share,commit,mirror,partitions}-1 kafka-{delivery,vanish,kill}-3
         {small,read,large,producers,queue,single}-1 {single,single-synced}-3
-        {celery,bullmq}-{work,empty,start,result,synced}-1
+        {celery,bullmq}-{work,empty,large,start,result,synced}-1
 )
 # A row of the README follows those that warm up the same code. The last row replaces the warm Kafka.
 everyday=(

@@ -76,6 +76,17 @@ const commands = {
     await awaitAcknowledgements();
     return (1000 * count) / (now() - begin);
   },
+  /** The workers run meanwhile. A quarter as many jobs go first, to warm up this process. */
+  async large(count) {
+    const rows = Array.from({ length: 1700 }, (_, id) => ({ id, name: `name ${id}`, price: id * 1.5, tags: ["a", "b"] }));
+    let begin;
+    for (const n of [count >> 2, count]) {
+      begin = now();
+      for (let i = 0; i < n; i++) await side.send({ rows });
+      await awaitAcknowledgements();
+    }
+    return (1000 * count) / (now() - begin);
+  },
   /** As many jobs go first without a pause, to warm up this process. */
   async start(count) {
     const [fifo, buffer, times] = [openSync("starts", "r+"), Buffer.alloc(64), []];

@@ -3,6 +3,7 @@
 
     jobs.py work                        becomes a worker; that of DRMQ has two child processes
     jobs.py drain COUNT USEC PID...     prints how many jobs per second the workers PID... finish
+    jobs.py large COUNT                 prints how many jobs with 100 KB of arguments are sent and finished per second
     jobs.py start COUNT                 prints the median time from a send to the start of its job, in milliseconds
     jobs.py result COUNT                likewise from the end of a job of 50 ms until its caller has the result
 """
@@ -17,15 +18,16 @@ import urllib.error
 import urllib.request
 
 ADDRESS, QUEUE = os.environ["ADDRESS"], os.environ["QUEUE"]
+ROWS = [{"id": i, "name": f"name {i}", "price": i * 1.5, "tags": ["a", "b"]} for i in range(1700)]
 
 
-def job(order: int | str) -> None:
-    """Uses that many microseconds of CPU time, or writes the time to that FIFO."""
+def job(order: int | str | list[dict]) -> None:
+    """Uses that many microseconds of CPU time, or writes the time to that FIFO. It ignores a list."""
     if isinstance(order, str):
         now = time.monotonic()
         with open(order, "w", encoding="ascii") as fifo:
             print(now, file=fifo)
-    elif order:
+    elif isinstance(order, int) and order:
         end = time.thread_time() + order / 1e6
         while time.thread_time() < end:
             pass
@@ -44,7 +46,7 @@ if os.environ["SIDE"] == "drmq":
     awaited = app.task(name="sleeper", queue=QUEUE, keep_result="1h")(sleeper)
     WORKER = ["drmq", "jobs:app", "--processes=2"]
 
-    def send(order: int | str, count: int = 1) -> None:
+    def send(order: int | str | list[dict], count: int = 1) -> None:
         task.send_many([order] * count)
 
     def call(seconds: float) -> float:
@@ -73,7 +75,7 @@ else:
     WORKER = "celery -A jobs:app worker -l error -P solo --without-mingle --without-gossip --without-heartbeat".split()
     server = redis.Redis.from_url(f"redis://{ADDRESS}")
 
-    def send(order: int | str, count: int = 1) -> None:
+    def send(order: int | str | list[dict], count: int = 1) -> None:
         for _ in range(count):
             task.delay(order)
 
@@ -100,6 +102,16 @@ def drain(count: int, usec: int, *pids: int) -> float:
     for pid in pids:
         os.kill(pid, signal.SIGCONT)
     await_acknowledgements()
+    return count / (time.monotonic() - begin)
+
+
+def large(count: int) -> float:
+    """The workers run meanwhile. A quarter as many jobs go first, to warm up this process."""
+    for n in count // 4, count:
+        begin = time.monotonic()
+        for _ in range(n):
+            send(ROWS)
+        await_acknowledgements()
     return count / (time.monotonic() - begin)
 
 

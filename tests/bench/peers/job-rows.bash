@@ -65,11 +65,13 @@ compare_jobs() { # REDIS TURN...
 
 row_celery-work() { compare_jobs redis-everysec drain_turn 1000; }
 row_celery-empty() { compare_jobs redis-everysec drain_turn 0; }
+row_celery-large() { compare_jobs redis-everysec run_jobs large $((200 * duration)); }
 row_celery-start() { compare_jobs redis-everysec run_jobs start $((80 * duration)); }
 row_celery-result() { compare_jobs redis-everysec run_jobs result $((15 * duration)); }
 row_celery-synced() { compare_jobs redis drain_turn 1000; }
 row_bullmq-work() { row_celery-work; }
 row_bullmq-empty() { row_celery-empty; }
+row_bullmq-large() { row_celery-large; }
 row_bullmq-start() { row_celery-start; }
 row_bullmq-result() { row_celery-result; }
 row_bullmq-synced() { row_celery-synced; }
