@@ -133,7 +133,7 @@ deps-model: deps-check
 	@make/venv.sh build/venv/model --no-deps -r tests/model/requirements.txt
 check-model: export DRMQ_FILE_TIMEOUT ?= $(if $(MODEL),86400,900)
 check-model: deps-model product
-	$(call run_tests,tests/model/model.py tests/model/harness.bats,PATH='$(abspath $(B))/bin:$(abspath build/venv/model)/bin':"$$PATH")
+	$(call run_tests,tests/model/model.py tests/model/views.py tests/model/harness.bats,PATH='$(abspath $(B))/bin:$(abspath build/venv/model)/bin':"$$PATH")
 
 # See tests/bystanders/README.md. Either default has every event.
 FIRST_SEED ?= 1

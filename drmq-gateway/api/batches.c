@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "api/jobs/batches.h"
+#include "api/jobs/job-lookup.h"
 #include "api/jobs/results.h"
 #include "api/queues.h"
 #include "api/topics.h"
@@ -235,12 +236,14 @@ static int fail_unknown(struct http_request *q) {
 struct found {
         int state;
         char *text;
+        uint64_t stored_ms;
 };
 
 static bool on_step_found(_unused_ size_t i, const struct job_report *report, void *userdata) {
         struct found *f = userdata;
 
         f->state = (int) report->state;
+        f->stored_ms = report->stored_ms;
         f->text = report->state == RESULT_PENDING
                           ? mem_strdup(report->last_error)
                           : mem_asprintf("%.*s", (int) report->size, (const char *) report->value);
@@ -249,7 +252,11 @@ static bool on_step_found(_unused_ size_t i, const struct job_report *report, vo
 
 /* Returns RESULT_PENDING or RESULT_DONE. The caller frees @ret_text, which is the result of the step @id, or the memo of a
  * pending one. */
-static int look_up(struct http_request *q, drmq_client *c, const char *id, char **ret_text) {
+static int look_up(struct http_request *q,
+                   drmq_client *c,
+                   const char *id,
+                   char **ret_text,
+                   uint64_t *ret_stored_ms) {
         char name[STEP_NAME_SIZE];
         struct job_query place;
         struct found f = {};
@@ -259,6 +266,7 @@ static int look_up(struct http_request *q, drmq_client *c, const char *id, char 
                 return fail_unknown(q);
         r = client_query_jobs(c, step_name(q->topic, name), NULL, &place, 1, on_step_found, &f);
         *ret_text = f.text;
+        *ret_stored_ms = f.stored_ms;
         if (r >= 0)
                 r = f.text ? f.state : client_no_memory(c);
         return r > RESULT_DONE || r == -ERANGE || r == -ENOENT ? fail_unknown(q) : r;
@@ -267,7 +275,7 @@ static int look_up(struct http_request *q, drmq_client *c, const char *id, char 
 /* Leaves *@ret NULL while the jobs are being sent. */
 static int find_plan(struct http_request *q, drmq_client *c, json_t **ret) {
         _cleanup_(mem_freep) char *text = NULL;
-        const int r = look_up(q, c, http_param(q, "batch"), &text);
+        const int r = look_up(q, c, http_param(q, "batch"), &text, &(uint64_t){});
 
         if (r != RESULT_DONE)
                 return r;
@@ -324,9 +332,48 @@ reply_running(struct http_request *q, drmq_client *c, const json_t *plan, const 
                 q, 200, plan_summary(plan, &counted, n_pending, /* has_ended= */ false));
 }
 
+/* A batch keeps its outcome when its dead letters are retried. The outcome is complete without them, so errors are ignored. */
+static void add_retries(struct http_request *q,
+                        drmq_client *c,
+                        const json_t *plan,
+                        uint64_t ended_ms,
+                        json_t *summary) {
+        struct job_query ranges[BATCH_PARTS_MAX + 1];
+        const size_t n =
+                plan_list(plan, /* from= */ 0, /* as_ranges= */ true, ranges, ELEMENTSOF(ranges));
+        struct retry_counts counts = {};
+
+        for (size_t i = 0, next; i < n; i = next) {
+                const struct drmq_job_id first = { ranges[i].partition, ranges[i].offset };
+                uint64_t n_jobs = 0;
+
+                for (next = i; next < n && ranges[next].partition == first.partition &&
+                               ranges[next].offset == first.offset + n_jobs;
+                     next++)
+                        n_jobs += ranges[next].n_jobs;
+                if (client_count_retries(c,
+                                         q->topic,
+                                         text_of(plan, "group") ?: "",
+                                         first,
+                                         n_jobs,
+                                         ended_ms,
+                                         &counts) < 0)
+                        return;
+        }
+        if (counts.n_pending + counts.n_succeeded + counts.n_failed == 0)
+                return;
+        /* clang-format off */
+        (void) json_object_set_new(summary, "retried", json_pack("{sI sI sI}",
+                "pending", (json_int_t) counts.n_pending,
+                "succeeded", (json_int_t) counts.n_succeeded,
+                "failed", (json_int_t) counts.n_failed));
+        /* clang-format on */
+}
+
 static int describe(struct http_request *q, drmq_client *c) {
         _cleanup_(mem_freep) char *text = NULL;
         json_auto_t *plan = NULL;
+        uint64_t ended_ms = 0;
         json_t *summary;
         int r;
 
@@ -343,10 +390,12 @@ static int describe(struct http_request *q, drmq_client *c) {
                                                  q->topic,
                                                  "state",
                                                  "sending"));
-        r = look_up(q, c, json_string_value(json_object_get(plan, "watch")), &text);
+        r = look_up(q, c, json_string_value(json_object_get(plan, "watch")), &text, &ended_ms);
         if (r != RESULT_DONE)
                 return r < 0 ? r : reply_running(q, c, plan, text);
         summary = json_loads(text, 0, NULL);
+        if (number_of(summary, "failed") > 0 && ended_ms > 0)
+                add_retries(q, c, plan, ended_ms, summary);
         return summary ? http_reply_json(q, 200, summary) : fail_unknown(q);
 }
 
@@ -436,6 +485,10 @@ static bool add_result(size_t i, const struct job_report *report, void *userdata
         p->items[i] = job_report_to_json(report);
         p->jobs[i].is_skipped = true;
         p->lacks_memory |= json_object_set_new(p->items[i], "job", json_string(id)) < 0;
+        if (report->n_retries > 0)
+                p->lacks_memory |= json_object_set_new(p->items[i],
+                                                       "retries",
+                                                       json_integer(report->n_retries)) < 0;
         p->n_bytes += report->size;
         return has_room(p);
 }

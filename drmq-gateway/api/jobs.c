@@ -377,7 +377,7 @@ static int find_job(struct http_request *q, drmq_client *c) {
 
         /* clang-format off */
         return http_reply_json(q, 200, json_pack(
-                "{ss ss so so so ss sI sb sI so so so so so so sb so so so}",
+                "{ss ss so so so ss sI sb sI so so so so so so sb sb so so so}",
                 "job", job_id_format(d.position, position),
                 "first_job", job_id_format(d.first_position, first),
                 "group", text_or_null(d.group),
@@ -394,6 +394,7 @@ static int find_job(struct http_request *q, drmq_client *c) {
                 "started_at", number_or_null(d.started_ms > 0, d.started_ms),
                 "ended_at", number_or_null(d.ended_ms > 0, d.ended_ms),
                 "has_result", d.has_result,
+                "has_dead_letter", d.has_dead_letter,
                 "progress", text_or_null(d.progress),
                 "exit_status", number_or_null(d.exit_status > 0, d.exit_status),
                 "error", text_or_null(d.error)));
@@ -440,18 +441,19 @@ add_job(struct change *x, struct http_request *q, drmq_client *c, const json_t *
         x->n_ids += r > 0;
         if (r == 0)
                 x->lacks_memory |=
-                        json_array_append_new(x->results,
-                                              json_pack("{ss sn ss sb sn ss}",
-                                                        "job",
-                                                        text,
-                                                        "group",
-                                                        "result",
-                                                        "not-found",
-                                                        "ok",
-                                                        false,
-                                                        "new_job",
-                                                        "explanation",
-                                                        job_outcome_text("not-found"))) < 0;
+                        json_array_append_new(
+                                x->results,
+                                json_pack("{ss sn ss sb sn ss}",
+                                          "job",
+                                          text,
+                                          "group",
+                                          "result",
+                                          "not-found",
+                                          "ok",
+                                          false,
+                                          "new_job",
+                                          "explanation",
+                                          job_outcome_text("not-found", /* is_done= */ false))) < 0;
         return MIN(r, 0);
 }
 
@@ -499,7 +501,7 @@ static int on_result(const struct drmq_job_result *result, void *userdata) {
                 "result", result->outcome,
                 "ok", result->is_done,
                 "new_job", streq(result->outcome, "retried") ? job_id_format(result->new_id, new_id) : NULL,
-                "explanation", job_outcome_text(result->outcome))) < 0;
+                "explanation", job_outcome_text(result->outcome, result->is_done))) < 0;
         /* clang-format on */
         if (x->has_filter)
                 return x->n_done + x->n_failed >= CHANGE_JOBS_MAX;

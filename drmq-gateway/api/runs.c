@@ -96,10 +96,11 @@ static void append(json_t **list, json_t *item) {
 static json_t *run_to_json(const struct run_info *r) {
         char job[JOB_ID_SIZE], first[JOB_ID_SIZE];
 
-        return json_pack("{ss ss? ss ss ss? ss? sI ss? ss so so sI so so so ss? ss?}",
+        return json_pack("{ss ss? ss ss ss? ss? sI sI ss? ss so so sI so so so ss? ss?}",
                 "topic", r->topic, "group", r->group,
                 "job", job_id_format(r->job, job), "first_job", job_id_format(r->first_job, first),
-                "id", r->id, "task", r->task, "attempt", (json_int_t) r->attempt, "worker", r->worker,
+                "id", r->id, "task", r->task, "attempt", (json_int_t) r->attempt,
+                "retries", (json_int_t) r->n_retries, "worker", r->worker,
                 "outcome", run_end_names[r->end],
                 "due_at", number_if(r->due_ms > 0, r->due_ms),
                 "started_at", number_if(r->started_ms > 0, r->started_ms),

@@ -723,10 +723,11 @@ static int judge(struct worker *w, struct job *j) {
         j->outcome = JOB_RELEASED;
         if (j->why_unfit)
                 return end_because(w, j, /* reject= */ true, j->why_unfit);
-        if (j->is_cancelled) { /* the broker ends a cancelled job when it is returned */
+        if (j->is_cancelled) { /* the broker records the attempt, and ends the job */
                 j->outcome = JOB_CANCELLED;
                 tell_failure(w, j, "was ended because the job is cancelled");
-                return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_RELEASE));
+                capture_note(j->errors, "drmq-recv: the job was cancelled while it was running\n");
+                return report_failure(w, j, /* reject= */ false);
         }
         if (j->terminal_signal > 0)
                 return fail_for_terminal(w, j);

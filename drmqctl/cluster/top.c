@@ -24,6 +24,7 @@
 #include "cli/survey.h"
 #include "cli/writer.h"
 #include "drmqctl/gather.h"
+#include "drmqctl/group-cells.h"
 #include "drmqctl/members.h"
 #include "drmqctl/cluster/problems.h"
 #include "drmqctl/cluster/top-screen.h"
@@ -50,14 +51,9 @@ struct source {
 
 /* A group in all partitions of a topic. */
 struct group_sum {
-        char group[TOPIC_NAME_MAX + 1], topic[TOPIC_NAME_MAX + 1];
-        bool is_single; /* it reads alone: of it there is n_left alone */
-        uint64_t n_members, n_left, n_leased, n_delayed, n_acked, n_redelivered, n_dead;
-        uint64_t n_committed; /* standalone: the sum of its committed offsets */
-        double acked;         /* a second */
+        struct group_summary of; /* it borrows from the client */
+        double acked;            /* a second */
         double activity; /* messages acknowledged, committed, retried or dead-lettered per second */
-        bool is_paused;
-        bool is_known; /* all shards of the topic have responded */
 };
 
 struct group_sums {
@@ -80,7 +76,7 @@ struct top {
         struct user_traffic_list users;
         bool lacks_monitor_role; /* so it may not list the users */
         usec_t timeout_usec;     /* of the view's client */
-        bool has_quorum, has_all_groups, has_group_rates, by_name;
+        bool has_quorum, has_all_groups, lacks_members, has_group_rates, by_name;
         char state[STATE_MAX];
         char trouble[STATE_MAX]; /* what was logged last */
         char footer[FOOTER_MAX];
@@ -311,71 +307,26 @@ static struct output *user_rows(const struct top *t, size_t n) {
 static int compare_group_names(const void *a, const void *b) {
         const struct group_sum *x = a, *y = b;
 
-        return strcmp(x->group, y->group) ?: strcmp(x->topic, y->topic);
+        return strcmp(x->of.group, y->of.group) ?: strcmp(x->of.topic, y->of.topic);
 }
 
 static int compare_groups(const void *a, const void *b) {
         const struct group_sum *x = a, *y = b;
 
-        return CMP(y->activity, x->activity) ?: CMP(y->n_leased, x->n_leased) ?: CMP(y->n_left, x->n_left) ?: compare_group_names(a, b);
+        return CMP(y->activity, x->activity) ?: CMP(y->of.n_leased, x->of.n_leased) ?: CMP(y->of.lag, x->of.lag) ?: compare_group_names(a, b);
 }
 
 static void group_sums_done(struct group_sums *sums) {
         mem_free(sums->all);
 }
 
-/* Infos of a topic follow each other. NULL: no memory. */
-static struct group_sum *
-group_sum_get(struct group_sums *sums, const char *group, const char *topic, bool is_single) {
-        struct group_sum *s = sums->n > 0 ? &sums->all[sums->n - 1] : NULL;
-
-        if (s && s->is_single == is_single && streq(s->group, group) && streq(s->topic, topic))
-                return s;
-        if (!grow(sums->all, sums->n_allocated, sums->n + 1))
-                return NULL;
-        s = &sums->all[sums->n++];
-        *s = (struct group_sum){ .is_single = is_single };
-        (void) snprintf(s->group, sizeof(s->group), "%s", group);
-        (void) snprintf(s->topic, sizeof(s->topic), "%s", topic);
-        return s;
-}
-
 /* Return: 0; negative errno, logged. */
-static int sum_shared(const struct drmq_groups_survey *survey, struct group_sums *sums) {
-        for (size_t i = 0; i < survey->n_queues; i++) {
-                const struct drmq_group_info *g = &survey->queues[i];
-                struct group_sum *s;
-
-                if (step_origin(g->topic))
-                        continue;
-                s = group_sum_get(sums, g->group, g->topic, /* is_single= */ false);
-                if (!s)
-                        return log_oom();
-                s->n_members = MAX(s->n_members, g->n_members_all); /* each is in each partition */
-                s->n_left += g->n_left;
-                s->n_leased += g->n_leased;
-                s->n_delayed += g->n_delayed;
-                s->n_acked += g->n_acked;
-                s->n_redelivered += g->n_redelivered;
-                s->n_dead += g->n_dead;
-                s->is_paused |= g->is_paused;
-                s->is_known = survey_knows_topic(survey, g->topic);
-        }
-        return 0;
-}
-
-static int sum_single(const struct drmq_groups_survey *survey, struct group_sums *sums) {
-        for (size_t i = 0; i < survey->n_positions; i++) {
-                const struct drmq_group_position *p = &survey->positions[i];
-                struct group_sum *s =
-                        group_sum_get(sums, p->group, p->topic, /* is_single= */ true);
-
-                if (!s)
-                        return log_oom();
-                s->is_known = survey_knows_topic(survey, p->topic);
-                s->n_left += survey->lags[i];
-                s->n_committed += p->offset;
-        }
+static int take_groups(const struct group_overview *all, struct group_sums *sums) {
+        if (!grow(sums->all, sums->n_allocated, all->n_summaries + 1))
+                return log_oom();
+        for (size_t i = 0; i < all->n_summaries; i++)
+                if (!step_origin(all->summaries[i].topic))
+                        sums->all[sums->n++] = (struct group_sum){ .of = all->summaries[i] };
         return 0;
 }
 
@@ -390,16 +341,14 @@ static int meter_groups(struct top *t, struct group_sums *sums) {
         for (size_t i = 0; i < sums->n; i++) {
                 char name[2 * TOPIC_NAME_MAX + 2];
                 struct group_sum *s = &sums->all[i];
-                const double acked = (double) s->n_acked;
+                const double acked = (double) s->of.n_acked;
                 const double handled =
-                        acked + (double) (s->n_redelivered + s->n_dead + s->n_committed);
+                        acked + (double) (s->of.n_redelivered + s->of.n_dead + s->of.n_committed);
                 double old_acked, old_handled;
 
-                if (!s->is_known)
+                if (!s->of.is_known)
                         continue;
-                /* A group can read a topic in both ways. */
-                (void) snprintf(
-                        name, sizeof(name), "%s%c%s", s->group, s->is_single ? ':' : '/', s->topic);
+                (void) snprintf(name, sizeof(name), "%s/%s", s->of.group, s->of.topic);
                 if (json_object_set_new_nocheck(
                             t->group_counts, name, json_pack("[ff]", acked, handled)) < 0)
                         return -ENOMEM;
@@ -432,46 +381,43 @@ static struct output *group_rows(const struct top *t, const struct group_sum *su
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
                 return NULL;
         for (size_t i = 0; i < n; i++) {
-                const struct group_sum *s = &sums[i];
+                const struct group_summary *s = &sums[i].of;
+                const bool has_leases = s->kind == GROUP_KIND_LEASES;
 
                 output_text(o, s->group);
                 output_text(o, s->topic);
-                output_text(o, s->is_single ? "single" : "shared");
-                if (s->is_single) {
+                output_text(o, group_kind_name(s->kind));
+                output_members(o, s, t->lacks_members);
+                output_number_if_known(o, s->is_known, s->lag);
+                output_of_leases(o, s, s->n_leased);
+                output_of_leases(o, s, s->n_delayed);
+                put_rate(o, sums[i].acked, has_leases && s->is_known && t->has_group_rates);
+                output_of_leases(o, s, s->n_redelivered);
+                output_of_leases(o, s, s->n_dead);
+                if (has_leases)
+                        output_number(o, s->why_paused != NULL);
+                else
                         output_none(o);
-                        output_number_if_known(o, s->is_known, s->n_left);
-                        for (unsigned k = 0; k < 6; k++) /* the rest is of who shares */
-                                output_none(o);
-                        continue;
-                }
-                output_number(o, s->n_members);
-                output_number_if_known(o, s->is_known, s->n_left);
-                output_number_if_known(o, s->is_known, s->n_leased);
-                output_number_if_known(o, s->is_known, s->n_delayed);
-                put_rate(o, s->acked, s->is_known && t->has_group_rates);
-                output_number_if_known(o, s->is_known, s->n_redelivered);
-                output_number_if_known(o, s->is_known, s->n_dead);
-                output_number(o, s->is_paused);
         }
         return o;
 }
 
 /* Return: 0; negative errno, logged. */
 static int look_at_groups(struct top *t, struct group_sums *sums) {
-        const struct drmq_groups_survey *survey;
+        struct group_overview all;
         drmq_client *c = t->view->client;
         int r;
 
         /* The quorum may have been lost since the health was read. */
         (void) drmq_client_set_timeout(
                 c, t->has_quorum ? MIN(t->timeout_usec, SURVEY_WAIT_USEC) : OTHER_USEC);
-        r = drmq_groups_survey(c, /* group= */ NULL, SURVEY_WAIT_USEC, &survey);
-        t->has_all_groups = r >= 0 && survey->n_unavailable_shards == 0;
-        if (r >= 0) {
-                r = sum_shared(survey, sums);
-                if (r >= 0)
-                        r = sum_single(survey, sums);
-        } else if (error_is_unavailable(r) || (!t->has_quorum && r != -ECANCELED))
+        r = client_group_overview(
+                c, &(struct overview_query){ .wait_usec = SURVEY_WAIT_USEC }, &all);
+        t->lacks_members = r >= 0 && all.lacks_members;
+        t->has_all_groups = r >= 0 && all.n_unavailable_shards == 0 && !all.lacks_members;
+        if (r >= 0)
+                r = take_groups(&all, sums);
+        else if (error_is_unavailable(r) || (!t->has_quorum && r != -ECANCELED))
                 r = 0; /* the groups are shown as incomplete */
         else
                 r = connect_error(c, r, "Cannot list groups");

@@ -14,8 +14,6 @@
 #include "cli/setting-option.h"
 #include "drmqctl/view.h"
 
-#define ERROR_TEXT_MAX 512u
-
 static struct drmq_group_setting arg_settings[DRMQ_GROUP_KEYS];
 static size_t arg_n_settings;
 static const char *arg_queue;
@@ -145,15 +143,14 @@ int group_describe_unused(const struct view *v, const char *group) {
                 { "Settings", "settings", OUTPUT_LIST },
         };
         _cleanup_(output_freep) struct output *o = NULL, *rows = NULL;
-        char why[ERROR_TEXT_MAX];
         int r;
 
-        (void) snprintf(why, sizeof(why), "%s", drmq_client_error(v->client));
         r = group_setting_rows(v, group, /* infos= */ NULL, 0, &rows);
         if (r < 0)
                 return r;
         if (output_size(rows) == 0)
-                return log_error_errno(-ENOENT, "Cannot describe group %s: %s", group, why);
+                return log_error_errno(
+                        -ENOENT, "Cannot describe group %s: there is no group %s", group, group);
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_RECORD, &o) < 0)
                 return log_oom();
         output_text(o, group);

@@ -9,10 +9,9 @@
 #include <stdlib.h>
 
 #include "api/api.h"
-#include "api/jobs/unjoined.h"
+#include "api/groups/overview.h"
 #include "base/alloc.h"
 #include "base/logging.h"
-#include "base/queue-config.h"
 #include "base/text/format.h"
 #include "drmqctl/groups/dlq.h"
 
@@ -50,66 +49,6 @@ static bool has_topic(const struct check *k, const char *topic) {
         return !k->topic || streq(k->topic, topic);
 }
 
-static void find_warning(struct check *k, const struct drmq_groups_survey *s) {
-        for (size_t i = 0; i < s->n_queues; i++) {
-                if (!has_topic(k, s->queues[i].topic))
-                        continue;
-                k->is_known[WORKERS] = true;
-                if (s->queues[i].is_paused)
-                        k->warning = "paused";
-                else if (!k->warning && survey_n_unjoined(s, i) > 0)
-                        k->warning = "partitions that no worker has joined are not counted";
-        }
-}
-
-static int member_compare(const void *a, const void *b) {
-        const struct drmq_group_member *x = a, *y = b;
-
-        return strcmp(x->name, y->name) ?: CMP(y->is_connected, x->is_connected);
-}
-
-/* Each HTTP request that has received jobs stays as a member without a connection, under the name of its worker. SQS
- * clients have no names of their own. Return: the number; -ENOMEM. */
-static int64_t count_partition_workers(const struct drmq_group_info *g) {
-        _cleanup_(mem_freep) struct drmq_group_member *all = NULL;
-        int64_t n = 0;
-
-        if (g->n_members == 0 || streq(g->group, QUEUE_GROUP))
-                return (int64_t) g->n_members_all;
-        all = mem_dup(g->members, g->n_members * sizeof(*all));
-        if (!all)
-                return -ENOMEM;
-        qsort(all, g->n_members, sizeof(*all), member_compare);
-        for (size_t i = 0; i < g->n_members; i++)
-                n += i == 0 || all[i].is_connected || !streq(all[i].name, all[i - 1].name);
-        return n;
-}
-
-/* A topic has as many workers as its best-served partition. The topic with the fewest counts. */
-static int count_workers(struct check *k) {
-        const struct drmq_group_info *groups;
-        uint64_t fewest = UINT64_MAX, most = 0;
-        size_t n;
-        const int r = drmq_groups(k->client, k->group, /* with_members= */ true, &groups, &n);
-
-        if (r < 0)
-                return r;
-        for (const struct drmq_group_info *g = groups; g < groups + n; g++) {
-                const int64_t n_workers = count_partition_workers(g);
-
-                if (n_workers < 0)
-                        return client_no_memory(k->client);
-                most = MAX(most, (uint64_t) n_workers);
-                if (g + 1 < groups + n && streq(g[1].topic, g->topic))
-                        continue;
-                if (has_topic(k, g->topic))
-                        fewest = MIN(fewest, most);
-                most = 0;
-        }
-        k->values[WORKERS] = fewest == UINT64_MAX ? 0 : fewest;
-        return 0;
-}
-
 /* The rights on a queue extend to its dead letters, but not to theirs, which on_dead does not create. */
 static bool is_own_dead_topic(const struct check *k, const char *topic) {
         char group[TOPIC_NAME_MAX + 1];
@@ -118,16 +57,16 @@ static bool is_own_dead_topic(const struct check *k, const char *topic) {
 }
 
 /* Each topic is requested by name, because a listing would silently omit those that the user may not see. */
-static int count_letters(struct check *k, const struct drmq_backlog *backlogs, size_t n) {
+static int count_letters(struct check *k, const struct group_summary *topics_read, size_t n) {
         _cleanup_(mem_freep) struct dead_topic *topics = new0(struct dead_topic, n);
         int r = 0;
 
         if (!topics)
                 return client_no_memory(k->client);
-        /* The first request frees the backlogs. */
+        /* The first request frees the topics_read. */
         for (size_t i = 0; r >= 0 && i < n; i++)
-                if (has_topic(k, backlogs[i].topic) && group_name_is_valid(k->group) &&
-                    dead_topic_init_for(topics + i, k->group, backlogs[i].topic) < 0)
+                if (has_topic(k, topics_read[i].topic) && group_name_is_valid(k->group) &&
+                    dead_topic_init_for(topics + i, k->group, topics_read[i].topic) < 0)
                         r = client_no_memory(k->client);
         for (struct dead_topic *t = topics; t < topics + n; t++) {
                 const bool looks = r >= 0 && t->name && topic_name_is_valid(t->name);
@@ -143,41 +82,44 @@ static int count_letters(struct check *k, const struct drmq_backlog *backlogs, s
         return r == -EPERM && !arg_limits[DEAD].is_set ? 0 : r;
 }
 
+/* The topic with the fewest workers counts. */
+static void add_topic(struct check *k, const struct group_summary *s) {
+        k->values[OLDEST] = MAX(k->values[OLDEST], s->oldest_due_usec);
+        k->values[DUE] += s->n_due;
+        k->is_known[OLDEST] = k->is_known[DUE] = true;
+        if (s->kind != GROUP_KIND_LEASES)
+                return;
+        if (!k->is_known[WORKERS] || s->n_members < k->values[WORKERS])
+                k->values[WORKERS] = s->n_members;
+        k->is_known[WORKERS] = true;
+        if (s->why_paused)
+                k->warning = "paused";
+        else if (!k->warning && s->n_unjoined > 0)
+                k->warning = "partitions that no worker has joined are not counted";
+}
+
 static int measure_group(struct check *k) {
-        const struct drmq_backlog *backlogs = NULL;
-        const struct drmq_groups_survey *s;
-        size_t n = 0;
-        int r = drmq_groups_survey(k->client, k->group, /* wait_usec= */ 0, &s)
-                        ?: drmq_groups_survey_backlogs(s, &backlogs, &n);
+        struct group_overview g;
+        const int r = client_group_overview(
+                k->client, &(struct overview_query){ k->group, .without_ordered = true }, &g);
 
         if (r < 0)
                 return r;
-        for (size_t i = 0; i < n; i++) {
-                if (!has_topic(k, backlogs[i].topic))
-                        continue;
-                if (!backlogs[i].is_known) {
-                        client_say(
-                                k->client, "the backlog of topic %s is unknown", backlogs[i].topic);
-                        return -EAGAIN;
-                }
-                k->values[OLDEST] = MAX(k->values[OLDEST], backlogs[i].oldest_due_usec);
-                k->values[DUE] += backlogs[i].n_due;
-                k->is_known[OLDEST] = k->is_known[DUE] = true;
-        }
+        for (size_t i = 0; i < g.n_summaries; i++)
+                if (has_topic(k, g.summaries[i].topic))
+                        add_topic(k, g.summaries + i);
         if (!k->is_known[DUE]) {
                 client_say(k->client,
                            "the group does not exist%s, or this user may not see it",
                            k->topic ? " on this topic" : "");
                 return -ENOENT;
         }
-        find_warning(k, s);
         if (arg_limits[WORKERS].is_set && !k->is_known[WORKERS]) {
                 client_say(k->client,
                            "--workers needs a lease group, but this group reads by offset");
                 return -EINVAL;
         }
-        r = count_letters(k, backlogs, n);
-        return r < 0 || !k->is_known[WORKERS] ? r : count_workers(k);
+        return count_letters(k, g.summaries, g.n_summaries);
 }
 
 static const char *
@@ -358,7 +300,7 @@ const struct verb groups_check_verbs[] = {
           .details =
                   "Exits with 0 (OK), 1 (WARNING), 2 (CRITICAL) or 3 (UNKNOWN). One limit is critical; "
                   "with two, as in 5min,10min, the first gives a warning. A job's age counts from "
-                  "when it was first due, so it includes snoozes and back-offs.",
+                  "the end of its delay, snooze or back-off.",
           .options = options,
           .is_offline = true }, /* it reports a failure to connect itself */
         {},

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <unistd.h>
 
+#include "api/groups/overview.h"
 #include "api/groups/standalone.h"
 #include "api/jobs/unjoined.h"
 #include "base/alloc.h"
@@ -21,6 +22,7 @@
 #include "drmqctl/groups/groups-alter.h"
 #include "drmqctl/groups/groups-ordered.h"
 #include "drmqctl/groups/jobs.h"
+#include "drmqctl/group-cells.h"
 #include "dlq/job-text.h"
 #include "drmqctl/groups/dlq.h"
 #include "drmqctl/topics/transactions.h"
@@ -37,76 +39,31 @@ static uint64_t arg_delay_usec;
 
 /* ---- Status ---- */
 
-/* What a group's partitions come to: of one topic, or of all. */
-struct sum {
-        uint64_t n_members, n_left, n_leased, n_waiting, n_delayed, n_dying;
-        uint64_t n_acked, n_redelivered, n_dead, n_expired, n_lost;
-        const char *why_paused; /* NULL: it is not */
-        const char *why_dying;  /* NULL: dead letters reach their topic */
-};
+static void put_summary(struct output *o, const struct group_summary *s, bool lacks_members) {
+        const bool has_leases = s->kind == GROUP_KIND_LEASES;
+        const uint64_t of_leases[] = { s->n_leased, s->n_delayed, s->n_redelivered, s->n_dead };
 
-static void sum_add(struct sum *s, const struct drmq_group_info *g) {
-        /* Each member is in each partition. */
-        s->n_members = MAX(s->n_members, g->n_members_all);
-        s->n_left += g->n_left;
-        s->n_leased += g->n_leased;
-        s->n_waiting += g->n_waiting;
-        s->n_delayed += g->n_delayed;
-        s->n_dying += g->n_dying;
-        s->n_acked += g->n_acked;
-        s->n_redelivered += g->n_redelivered;
-        s->n_dead += g->n_dead;
-        s->n_expired += g->n_expired;
-        s->n_lost += g->n_lost;
-        if (g->is_paused)
-                s->why_paused = g->why_paused;
-        if (g->why_dying[0])
-                s->why_dying = g->why_dying;
+        output_text(o, s->group);
+        output_text(o, s->topic);
+        output_text(o, group_kind_name(s->kind));
+        output_members(o, s, lacks_members);
+        output_number_if_known(o, s->is_known, s->lag);
+        for (size_t i = 0; i < ELEMENTSOF(of_leases); i++)
+                output_of_leases(o, s, of_leases[i]);
+        if (has_leases)
+                output_number(o, s->why_paused != NULL);
+        else
+                output_none(o);
+        output_number_if_known(o, s->is_known, s->n_due);
+        output_number_if_known(o, s->is_known, s->oldest_due_usec / USEC_PER_SEC * USEC_PER_SEC);
+        output_of_leases(o, s, s->n_retrying);
 }
 
-static void
-list_shared(const struct drmq_groups_survey *survey, bool with_steps, struct output *o) {
-        const struct drmq_backlog *backlog;
-        const struct drmq_group_info *infos = survey->queues;
-        const size_t n = survey->n_queues;
-        size_t next, n_backlogs;
-
-        (void) drmq_groups_survey_backlogs(survey, &backlog, &n_backlogs);
-        for (size_t i = 0; i < n; i = next) {
-                const bool is_known = survey_knows_topic(survey, infos[i].topic);
-                struct sum s = { 0 };
-
-                for (next = i; next < n && streq(infos[next].group, infos[i].group) &&
-                               streq(infos[next].topic, infos[i].topic);
-                     next++)
-                        sum_add(&s, &infos[next]);
-                if (!with_steps && step_origin(infos[i].topic))
-                        continue;
-                output_text(o, infos[i].group);
-                output_text(o, infos[i].topic);
-                output_text(o, "shared");
-                output_number(o, s.n_members);
-                output_number_if_known(o, is_known, s.n_left);
-                output_number_if_known(o, is_known, s.n_leased);
-                output_number_if_known(o, is_known, s.n_delayed);
-                output_number_if_known(o, is_known, s.n_redelivered);
-                output_number_if_known(o, is_known, s.n_dead);
-                output_number(o, s.why_paused != NULL);
-                while (!streq(backlog->group, infos[i].group) ||
-                       !streq(backlog->topic, infos[i].topic))
-                        backlog++; /* every queue has one, in the same order */
-                output_due(o, backlog);
-                output_number_if_known(o, backlog->is_known, backlog->n_retrying);
-        }
-}
-
-static void warn_of_unjoined(const struct drmq_groups_survey *s) {
-        for (size_t i = 0; i < s->n_queues; i++) {
-                const size_t n = survey_n_unjoined(s, i);
-
-                if (n > 0)
-                        log_warning(UNJOINED_WARNING, s->queues[i].group, n, s->queues[i].topic);
-        }
+static void warn_of_unjoined(const struct group_overview *all) {
+        for (const struct group_summary *s = all->summaries; s < all->summaries + all->n_summaries;
+             s++)
+                if (s->n_unjoined > 0)
+                        log_warning(UNJOINED_WARNING, s->group, s->n_unjoined, s->topic);
 }
 
 static int groups_list(char **args, size_t n_args, void *userdata) {
@@ -126,9 +83,8 @@ static int groups_list(char **args, size_t n_args, void *userdata) {
                 { NULL, "retrying", OUTPUT_NUMBER },
         };
         _cleanup_(output_freep) struct output *o = NULL;
-        const struct drmq_groups_survey *survey;
         const struct view *v = userdata;
-        bool is_partial;
+        struct group_overview all;
         int r;
 
         (void) args;
@@ -137,24 +93,31 @@ static int groups_list(char **args, size_t n_args, void *userdata) {
         r = output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o);
         if (r < 0)
                 return log_oom();
-        r = drmq_groups_survey(v->client, /* group= */ NULL, SURVEY_WAIT_USEC, &survey);
+        r = client_group_overview(
+                v->client, &(struct overview_query){ .wait_usec = SURVEY_WAIT_USEC }, &all);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot list groups");
-        is_partial = survey->n_unavailable_shards > 0;
-        for (size_t i = 0; i < survey->n_unavailable_shards; i++)
+        for (size_t i = 0; i < all.n_unavailable_shards; i++)
                 log_warning(
                         "The list is incomplete: shard %" PRIu64
                         " has no leader or does not respond, so the groups of its topics are missing or have unknown figures",
-                        survey->unavailable_shards[i]);
+                        all.unavailable_shards[i]);
+        if (all.lacks_members)
+                log_warning(
+                        "The list is incomplete: shard 0 has no leader or does not respond, so the members of ordered groups are unknown");
+        warn_of_unjoined(&all);
 
-        warn_of_unjoined(survey);
-        list_shared(survey, arg_all || !view_is_table(v), o);
-        r = offset_groups_list(v, survey, o);
-        if (r < 0)
-                return r;
-        is_partial = is_partial || r > 0;
+        for (const struct group_summary *s = all.summaries; s < all.summaries + all.n_summaries;
+             s++)
+                if (s->kind == GROUP_KIND_LEASES &&
+                    (arg_all || !view_is_table(v) || !step_origin(s->topic)))
+                        put_summary(o, s, all.lacks_members);
+        for (const struct group_summary *s = all.summaries; s < all.summaries + all.n_summaries;
+             s++)
+                if (s->kind != GROUP_KIND_LEASES)
+                        put_summary(o, s, all.lacks_members);
         r = view_show(v, o);
-        return r >= 0 && is_partial ? EXIT_PARTLY : r;
+        return r >= 0 && (all.n_unavailable_shards > 0 || all.lacks_members) ? EXIT_PARTLY : r;
 }
 
 /* When a message was sent. Return: 1; 0 it cannot be read; a negative errno. */
@@ -287,43 +250,29 @@ static struct output *group_member_rows(const struct drmq_group_info *infos, siz
         return o;
 }
 
-/* Where it reads alone. Return: 0; negative errno, logged. */
-static int
-find_positions(const struct view *v, const char *group, struct output **ret, uint64_t *ret_n_left) {
-
+/* Where it reads alone. */
+static struct output *position_rows(const struct group_overview *g) {
         static const struct output_column columns[] = {
                 { "TOPIC", "topic", OUTPUT_TEXT },      { "PARTITION", "partition", OUTPUT_NUMBER },
                 { "LAG", "lag", OUTPUT_NUMBER },        { "COMMITTED", "position", OUTPUT_NUMBER },
                 { "END", "end_offset", OUTPUT_NUMBER },
         };
-        const struct drmq_groups_survey *survey;
         struct output *o;
-        int r;
 
-        r = drmq_groups_survey(v->client, group, /* wait_usec= */ 0, &survey);
-        if (r < 0)
-                return connect_error(v->client, r, "Cannot describe group %s", group);
         if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
-                return log_oom();
-
-        warn_of_unjoined(survey);
-        *ret_n_left = 0;
-        for (size_t i = 0; i < survey->n_positions; i++) {
-                const struct drmq_group_position *p = survey->positions + i;
-
-                output_text(o, p->topic);
-                output_number(o, p->partition);
-                output_number(o, survey->lags[i]);
-                output_number(o, p->offset);
-                output_number(o, p->end_offset);
-                *ret_n_left += survey->lags[i];
+                return NULL;
+        for (const struct group_offset *p = g->offsets; p < g->offsets + g->n_offsets; p++) {
+                output_text(o, p->position.topic);
+                output_number(o, p->position.partition);
+                output_number(o, p->lag);
+                output_number(o, p->position.offset);
+                output_number(o, p->position.end_offset);
         }
-        *ret = o;
-        return 0;
+        return o;
 }
 
 static int
-describe_single(const struct view *v, const char *group, struct output **positions, uint64_t n) {
+describe_single(const struct view *v, const char *group, const struct group_overview *g) {
         static const struct output_column columns[] = {
                 { "Group", "group", OUTPUT_TEXT },
                 { "Kind", "kind", OUTPUT_TEXT },
@@ -336,8 +285,8 @@ describe_single(const struct view *v, const char *group, struct output **positio
                 return log_oom();
         output_text(o, group);
         output_text(o, "single");
-        output_number(o, n);
-        output_list(o, TAKE_PTR(*positions));
+        output_number(o, g->total.lag);
+        output_list(o, position_rows(g));
         return view_show(v, o);
 }
 
@@ -367,29 +316,38 @@ static int groups_describe(char **args, size_t n_args, void *userdata) {
                 { "Positions", "positions", OUTPUT_LIST }, /* of topics that it reads alone */
                 { "Settings", "settings", OUTPUT_LIST },
         };
-        _cleanup_(output_freep) struct output *o = NULL, *positions = NULL, *settings = NULL;
-        const struct drmq_group_info *infos;
+        _cleanup_(output_freep) struct output *o = NULL, *settings = NULL;
+        const struct drmq_group_info *infos, *first;
         const struct view *v = userdata;
-        struct sum s = { 0 };
-        uint64_t n_left = 0;
+        struct group_overview g;
+        struct group_summary s;
         size_t n;
         int r;
 
         (void) n_args;
 
-        r = ordered_group_describe(v, args[0]);
-        if (r != 0)
-                return MIN(r, 0);
-        r = find_positions(v, args[0], &positions, &n_left);
-        if (r < 0)
-                return r;
-        r = drmq_groups(v->client, args[0], /* with_members= */ true, &infos, &n);
-        if ((r == -ENOENT || r == -EINVAL) && output_size(positions) > 0)
-                return describe_single(v, args[0], &positions, n_left);
-        if (r == -ENOENT)
-                return group_describe_unused(v, args[0]);
+        r = client_group_overview(
+                v->client, &(struct overview_query){ args[0], .with_members = true }, &g);
         if (r < 0)
                 return connect_error(v->client, r, "Cannot describe group %s", args[0]);
+        if (g.n_members > 0)
+                return ordered_group_describe(v, args[0], &g);
+        if (g.n_queues == 0 && g.n_offsets > 0)
+                return describe_single(v, args[0], &g);
+        if (!group_name_is_valid(args[0]))
+                return log_error_errno(
+                        -EINVAL,
+                        "Cannot describe group %.249s: \"%.249s\" is not a valid group name: " GROUP_NAME_RULE,
+                        args[0],
+                        args[0]);
+        if (g.n_queues == 0)
+                return group_describe_unused(v, args[0]);
+        warn_of_unjoined(&g);
+        first = infos = g.queues;
+        n = g.n_queues;
+        s = g.total;
+        while (first->group_id == 0 && !s.is_awaited && first + 1 < infos + n)
+                first++; /* an awaited group has no settings yet */
         r = group_setting_rows(v, args[0], infos, n, &settings);
         if (r < 0)
                 return r;
@@ -397,12 +355,10 @@ static int groups_describe(char **args, size_t n_args, void *userdata) {
         if (r < 0)
                 return log_oom();
 
-        for (size_t i = 0; i < n; i++)
-                sum_add(&s, &infos[i]);
         output_text(o, args[0]);
         output_text(o, "shared");
         output_number(o, s.n_members);
-        output_number(o, s.n_left);
+        output_number(o, s.lag);
         output_number(o, s.n_leased);
         output_number(o, s.n_waiting);
         output_number(o, s.n_delayed);
@@ -414,13 +370,13 @@ static int groups_describe(char **args, size_t n_args, void *userdata) {
         output_number(o, s.n_dying);
         output_text(o, s.why_dying);
         output_text(o, s.why_paused);
-        output_number(o, infos[0].lease_usec);
-        output_number(o, infos[0].n_tries);
-        output_number(o, infos[0].backoff_min_usec);
-        output_number(o, infos[0].backoff_max_usec);
+        output_number(o, first->lease_usec);
+        output_number(o, first->n_tries);
+        output_number(o, first->backoff_min_usec);
+        output_number(o, first->backoff_max_usec);
         output_list(o, group_partition_rows(v, infos, n));
         output_list(o, group_member_rows(infos, n));
-        output_list(o, TAKE_PTR(positions));
+        output_list(o, position_rows(&g));
         output_list(o, TAKE_PTR(settings));
         return view_show(v, o);
 }

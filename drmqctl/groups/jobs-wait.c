@@ -8,7 +8,6 @@
 #include "api/jobs/job-lookup.h"
 #include "api/jobs/queue-wait.h"
 #include "api/jobs/results.h"
-#include "api/jobs/run-history.h"
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -285,28 +284,18 @@ static bool on_report(_unused_ size_t i, const struct job_report *report, void *
         return true;
 }
 
-/* A job that was running at its cancellation or expiry may still have finished. */
-static bool is_called_off(const struct outcome *x) {
-        return streq(x->state, "cancelled") || streq(x->state, "expired");
-}
-
 /* The brokers keep no record of a job without an id. The history or the group's totals may show how it has ended. */
 static int find_unrecorded_end(const struct wait *w, const struct named_job *j, struct outcome *x) {
-        const struct run_filter f = { w->topic, x->group, .has_job = true, .job = j->position };
-        struct run_page page;
+        struct job_description d = { .position = j->position, .group = x->group };
         const char *state;
-        int r = client_list_runs(w->view->client, &f, 1, /* tail= */ NULL, &page);
+        int r = client_consult_history(w->view->client, w->topic, &d);
 
-        if (r < 0 && r != -EPERM)
-                return r;
-        if (r >= 0 && page.n > 0 && page.runs->job.offset == j->position.offset &&
-            (page.runs->end == RUN_DONE || page.runs->end == RUN_DEAD)) {
-                set_state(x, run_end_names[page.runs->end]);
-                x->exit_status = (uint32_t) (page.runs->status ?: 1) - 1;
-                return 0;
+        if (r > 0) {
+                set_state(x, d.state);
+                x->exit_status = d.exit_status;
         }
-        if (is_called_off(x))
-                return 0;
+        if (r != 0)
+                return MIN(r, 0);
         r = groups_find_end(w->view, x->group, w->topic, j->position, &state);
         if (r >= 0 && !streq(state, "done"))
                 set_state(x, streq(state, "acknowledged") ? "done" : state);
@@ -345,12 +334,12 @@ static int examine_job(struct wait *w, struct named_job *j, struct outcome *x) {
                 return r;
         j->position = d.position;
         set_state(x, x->reported == RESULT_DONE ? "done" : d.state);
+        x->exit_status = x->exit_status ?: d.exit_status;
         if (d.is_pending || (d.has_result && x->reported != RESULT_DONE))
                 return 0; /* it was retried between the two requests */
         (void) snprintf(x->group, sizeof(x->group), "%s", d.group ?: "");
         /* The result may be that of another group than the one that was named. */
-        if (d.group && (streq(x->state, "gone") || is_called_off(x) ||
-                        (arg_group && x->reported == RESULT_DONE)))
+        if (d.group && (streq(x->state, "gone") || (arg_group && x->reported == RESULT_DONE)))
                 r = find_unrecorded_end(w, j, x);
         if (!streq(x->state, x->reported == RESULT_DONE ? "done" : "dead"))
                 outcome_done(x);

@@ -357,6 +357,7 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
                 { "Error", "error", OUTPUT_TEXT },
                 { "Failed on", "failed_on", OUTPUT_TEXT },
                 { "Journal", "journal_command", OUTPUT_TEXT },
+                { "Has dead letter", "has_dead_letter", OUTPUT_YES_NO },
         };
         _cleanup_(output_freep) struct output *o = NULL;
         const struct view *v = userdata;
@@ -365,6 +366,7 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
         struct job_description d;
         char text[JOB_ID_SIZE];
         struct drmq_job_id id;
+        bool is_dead;
         int r;
 
         r = job_resolve_typed(v->client, args[0], args[1], &id) ?: -ENOENT;
@@ -399,7 +401,12 @@ static int jobs_show(char **args, _unused_ size_t n_args, void *userdata) {
         else
                 output_none(o);
         output_text(o, d.error);
+        is_dead = streq(d.state, "dead");
         put_hint(v, o, args[0], &d);
+        if (is_dead || !is_table)
+                output_number(o, d.has_dead_letter);
+        else
+                output_none(o);
         return view_show(v, o);
 }
 
@@ -412,7 +419,7 @@ struct change {
         size_t n_ids;
         struct output *output; /* what is not printed yet */
         uint64_t n_done, n_failed, n_unaffected;
-        uint64_t n_begun; /* of n_failed: cancelled while a worker had them */
+        uint64_t n_begun; /* of n_done: cancelled while a worker had them */
         int error;        /* logged */
 };
 
@@ -478,7 +485,7 @@ static int on_result(const struct drmq_job_result *result, void *userdata) {
         output_text(x->output, result->outcome);
         output_text(x->output,
                     streq(result->outcome, "retried") ? job_id_format(result->new_id, id) : NULL);
-        output_text(x->output, job_outcome_text(result->outcome));
+        output_text(x->output, job_outcome_text(result->outcome, result->is_done));
         if (output_size(x->output) >= RESULT_ROWS)
                 change_print(x);
         return x->error < 0 || interrupt_count() > 0;
@@ -500,7 +507,7 @@ static int change_finish(struct change *x, int r) {
                 log_notice(
                         "A job that a worker already has is cancelled too, and is not retried. "
                         "Task workers and drmq-recv --end-cancelled stop it; other workers let it finish");
-        if (x->n_failed > x->n_begun)
+        if (x->n_failed > 0)
                 log_error("Could not %s every job; the output says why", x->verb);
         if (r > 0)
                 log_error("Interrupted; only the jobs in the output were changed");
@@ -669,7 +676,7 @@ const struct verb jobs_verbs[] = {
           jobs_cancel,
           .example = "jobs cancel mail 17",
           .details = JOB_HELP
-          " A job that is already running is not retried. Task workers and drmq-recv --end-cancelled stop it. The exit status is then 7, because the job may have had effects.",
+          " A job that is already running is not retried. Task workers and drmq-recv --end-cancelled stop it. It may have had effects by then.",
           .options = yes_options },
         { "jobs run",
           "GROUP TOPIC JOB...",

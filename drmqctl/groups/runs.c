@@ -93,6 +93,7 @@ static const struct output_column run_columns[] = {
         { "WAIT", "wait_usec", OUTPUT_DURATION }, { "DURATION", "duration_usec", OUTPUT_DURATION },
         { "WORKER", "worker", OUTPUT_TEXT },      { NULL, "origin", OUTPUT_TEXT },
         { "EXIT", "exit_status", OUTPUT_NUMBER }, { "ERROR", "error", OUTPUT_TEXT },
+        { NULL, "retries", OUTPUT_NUMBER },
 };
 
 static void put_run(const struct view *v, struct output *o, const struct run_info *r) {
@@ -122,6 +123,7 @@ static void put_run(const struct view *v, struct output *o, const struct run_inf
         output_text(o,
                     r->error && v->form != OUTPUT_JSON ? run_text_format(line, text, sizeof(text))
                                                        : r->error);
+        output_number(o, r->n_retries);
 }
 
 static int

@@ -4,7 +4,6 @@
 /* What the tools and the gateway share for lists of groups that leave out shards without a leader. */
 
 #include <errno.h>
-#include <stdlib.h>
 
 #include "base/macro.h"
 #include "base/time.h"
@@ -15,17 +14,4 @@
 
 static inline bool error_is_unavailable(int r) {
         return r == -EAGAIN || r == -ETIMEDOUT || r == -ENOTCONN;
-}
-
-static inline int survey_compare_topic(const void *topic, const void *element) {
-        return strcmp(topic, *(const char *const *) element);
-}
-
-/* Returns whether every shard of the topic has responded. */
-static inline bool survey_knows_topic(const struct drmq_groups_survey *s, const char *topic) {
-        return !bsearch(topic,
-                        (const void *) s->unavailable_topics,
-                        s->n_unavailable_topics,
-                        sizeof(*s->unavailable_topics),
-                        survey_compare_topic);
 }

@@ -147,7 +147,7 @@ char *job_cursor_format(const struct drmq_job_cursor *cursor, char text[static J
         return text;
 }
 
-const char *job_outcome_text(const char *outcome) {
+const char *job_outcome_text(const char *outcome, bool is_done) {
         static const struct {
                 const char *outcome, *text;
         } texts[] = {
@@ -172,6 +172,8 @@ const char *job_outcome_text(const char *outcome) {
                   "the shard has too many cancelled, advanced or retried jobs; purge old messages" },
         };
 
+        if (is_done && streq(outcome, "running"))
+                return "its worker is told to stop, and it will not be retried";
         for (size_t i = 0; i < ELEMENTSOF(texts); i++)
                 if (streq(texts[i].outcome, outcome))
                         return texts[i].text;

@@ -36,7 +36,7 @@ char *job_id_format(struct drmq_job_id id, char text[static JOB_ID_SIZE]);
 char *job_cursor_format(const struct drmq_job_cursor *cursor, char text[static JOB_CURSOR_SIZE]);
 
 /* Explains an outcome of struct drmq_job_result. Returns NULL if it is unknown. */
-const char *job_outcome_text(const char *outcome);
+const char *job_outcome_text(const char *outcome, bool is_done);
 /* Returns the line of an error text that says what went wrong, and sets *@n to its length. That is the first line of a
  * reason, and the last one of a command's output or a traceback, leaving out stack frames. failure.ts has the same rule. */
 const char *job_error_line(const char *text, size_t *n, bool is_output);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "api/jobs/job-outlines.h"
+#include "api/groups/overview.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 #include "base/text/plural.h"
@@ -88,21 +89,15 @@ int dead_topic_look(drmq_client *c, struct dead_topic *t) {
 }
 
 int group_has_consumed(drmq_client *c, const char *group, const char *topic) {
-        const struct drmq_group_position *positions;
-        const struct drmq_group_info *groups;
-        size_t n;
+        const struct overview_query q = { group, .without_ordered = true, .with_assumed = topic };
+        struct group_overview o;
         int r;
 
-        r = drmq_groups(c, group, /* with_members= */ false, &groups, &n);
-        for (size_t i = 0; r >= 0 && i < n; i++)
-                if (!topic || streq(groups[i].topic, topic))
-                        return 1;
-        if (r < 0 && r != -ENOENT)
-                return r;
-
-        r = drmq_group_positions(c, group, &positions, &n);
-        for (size_t i = 0; r >= 0 && i < n; i++)
-                if (!topic || streq(positions[i].topic, topic))
+        if (!group_name_is_valid(group)) /* for the error message */
+                return drmq_groups(c, group, /* with_members= */ false, &o.queues, &o.n_queues);
+        r = client_group_overview(c, &q, &o);
+        for (size_t i = 0; r >= 0 && i < o.n_summaries; i++)
+                if (!topic || streq(o.summaries[i].topic, topic))
                         return 1;
         return r == -ENOENT ? 0 : MIN(r, 0);
 }

@@ -98,9 +98,8 @@ has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
                 (.[2].error | contains("expired"))'
         drmqctl tasks "$topic" --json | is '.[0] | .runs == 3 and .p99_usec == null and .total_usec == null'
         http GET "/topics/$topic/jobs/find?job=0:0"
-        replies 200 '.attempts == 0 and .attempts_known == false'
-        drmqctl jobs show "$topic" 0:0 --json | is '.[0] | .attempts == 0 and .attempts_known == false'
-        drmqctl jobs show "$topic" 0:0 --table | grep -E 'Attempts: unknown'
+        replies 200 '.state == "done" and .attempts == 2 and .attempts_known'
+        drmqctl jobs show "$topic" 0:0 --json | is '.[0] | .attempts == 2 and .attempts_known'
         drmqctl topics delete "$topic" --yes
         drmqctl topics create "$topic"
         lists 'length == 0'

@@ -354,6 +354,8 @@ def failover(directory):
 
     until(has_the_rest)
     assert received == {"b", "c"} and m.ack((1, 2, ACCEPT), partition=index) == 0
+    repeats = 'select(.name == "drmq_group_redelivered_total" and .labels.group == "failover").value'
+    assert run(f"drmqctl metrics --json -b {addresses[successor - 1]} | jq '{repeats}'") == ["2"]
 
 
 def leader_of(name):

@@ -1009,7 +1009,7 @@ class Machine(RuleBasedStateMachine):
         if not queue.is_declared:
             self.take_job("tools", queue)
         rows = self.http.call(ADMIN, "GET", f"/consumer-groups/{queue.group}")["partitions"]
-        return sum(row["topic"] == queue.name for row in rows) == queue.partitions
+        return sum(row["topic"] == queue.name and "awaited" not in row for row in rows) == queue.partitions
 
     @step(q=queues)
     def delete_and_create(self, q: int) -> None:

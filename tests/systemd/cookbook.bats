@@ -232,7 +232,7 @@ END
 
         as_user anna drmq-send spool 'touch started; tail -f /dev/null' --id endless
         wait_until test -e /home/anna/started
-        run -7 as_user anna drmqctl jobs cancel spool endless
+        run -0 as_user anna drmqctl jobs cancel spool endless
         [ "$(as_user anna drmq-send spool 'echo next' --wait-result --timeout 60s)" = next ]
         systemctl stop "user@$(id -u anna)"
 }

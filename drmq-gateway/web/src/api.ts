@@ -146,8 +146,8 @@ export type Group = Responses["describeGroup"];
 /** The internal group that keeps track of retried and deleted dead letters. */
 const REDRIVE_GROUP = "drmqctl-redrive";
 
-export async function listGroups(signal: AbortSignal) {
-  const list = await request<Responses["listGroups"]>("GET", "consumer-groups?all=false", { signal });
+export async function listGroups(signal: AbortSignal, assumed = false) {
+  const list = await request<Responses["listGroups"]>("GET", `consumer-groups?all=false${assumed ? "&assumed=true" : ""}`, { signal });
   list.groups = list.groups.filter((row) => row.group !== REDRIVE_GROUP);
   list.groups.sort((a, b) => (a.group < b.group ? -1 : a.group > b.group ? 1 : 0));
   return list;

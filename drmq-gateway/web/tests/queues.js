@@ -30,7 +30,7 @@ await scenario("jobs", async (page) => {
   await shell("drmqctl groups alter workers --queue mail --rate 10/s --concurrency 4");
   await page.reload();
   await shows(row("mail"), /workers\s+4\s+1\s+5\s+3\s+2\s+\d+ \w+\s+[\d.]+\/min\s+[1-9]\s+10\/s, 4 at once/);
-  await shows(row("secrets"), /no worker yet\s+1\s+–/);
+  await shows(row("secrets"), /no worker yet\s+1\s+0\s+0\s+0\s+0\s.*Pause/s);
   await act(page, row("mail"), "Pause");
   await shows(row("mail"), /paused/);
   assert.match(await shell("drmqctl groups list --json"), /"paused": ?true/);

@@ -85,8 +85,7 @@ static uint32_t count_waits(const struct reader *r, uint64_t offset) {
 
 static bool is_due(const struct reader *r, const struct due_message *m) {
         return m->due_ms > 0 && m->offset >= r->sample->first &&
-               count_waits(r, m->offset) == m->n_waits &&
-               next_due(r, m->offset) == m->offset &&
+               count_waits(r, m->offset) == m->n_waits && next_due(r, m->offset) == m->offset &&
                (m->expires_at_ms <= 0 || m->expires_at_ms > shard_now_ms(r->shard));
 }
 
@@ -342,10 +341,11 @@ static uint64_t age_ms(struct ages *a, const char *group, struct reader r, uint6
 uint64_t ages_of_group_ms(struct ages *a, struct group *g) {
         const int64_t retry_ms = group_first_retry_ms(g, shard_expiry_ms(a->shard));
         const int64_t timer_ms = shard_timer_ms(a->shard);
-        const uint64_t ms = age_ms(a,
-                                   g->name,
-                                   (struct reader){ a->shard, .partition = g->partition, .group = g },
-                                   g->first_offset);
+        const uint64_t ms =
+                age_ms(a,
+                       g->name,
+                       (struct reader){ a->shard, .partition = g->partition, .group = g },
+                       g->first_offset);
 
         return MAX(ms, (uint64_t) (timer_ms - MIN(timer_ms, retry_ms)));
 }

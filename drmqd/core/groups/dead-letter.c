@@ -345,9 +345,9 @@ static int pack_letter(const struct dead_letters *d,
         size_t n;
         struct log_read_slice slice = *log_read_slices(d->read, &n);
         const struct failure *failure = failures_find(g, d->offset);
-        const bool is_exhausted = w->n_failures >= g->settings.tries ||
-                                  (failure && failure->kind == FAILURE_REASON &&
-                                   failure->exit_status == FAILURE_EXHAUSTED);
+        const bool is_exhausted =
+                w->n_failures >= g->settings.tries || (failure && failure->kind == FAILURE_REASON &&
+                                                       failure->exit_status == FAILURE_EXHAUSTED);
         const struct letter_facts facts = {
                 .why = d->is_raw      ? DEAD_WHY_UNDECODABLE
                        : is_exhausted ? "failed"

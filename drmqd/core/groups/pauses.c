@@ -39,7 +39,8 @@ static bool queue_is_paused(const struct broker *b, const struct shard *s, uint6
 }
 
 /* Whether the group is on the partition, or is awaited there (I3). */
-static bool has_group(const struct broker *b, const struct shard *s, uint64_t id, const char *group) {
+static bool
+has_group(const struct broker *b, const struct shard *s, uint64_t id, const char *group) {
         struct awaiting a;
 
         return groups_find(&s->state->groups, id, group) ||

@@ -38,7 +38,7 @@ struct group_scrape {
         enum pass pass;
         uint64_t shard_number; /* 0 stands for the ordered groups */
         struct group_cursor cursor;
-        uint64_t awaited_id;               /* the next partition for walk_awaited(); UINT64_MAX: none */
+        uint64_t awaited_id; /* the next partition for walk_awaited(); UINT64_MAX: none */
         struct shard *shard;               /* during one event, as are the next two */
         const struct partition *partition; /* NULL if it has no message */
         const struct topic_partition *place;

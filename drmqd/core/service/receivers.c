@@ -255,9 +255,10 @@ static bool rest_is_of(const struct rest *x, uint64_t topic_id, const char *grou
 static struct receiver receiver_of(const struct receive *v) {
         const Drmq__Proto__GroupJoinRequest *q = v->message->join;
 
-        return (struct receiver){
-                q->name, q->member, q->window, list_is_empty(&v->link) ? RECEIVER_TAKING : RECEIVER_WAITING
-        };
+        return (struct receiver){ q->name,
+                                  q->member,
+                                  q->window,
+                                  list_is_empty(&v->link) ? RECEIVER_TAKING : RECEIVER_WAITING };
 }
 
 /* Ends the rest of the receive's worker, and those whose time is over. */

@@ -12,12 +12,10 @@
 #include "api/api.h"
 #include "api/groups/pause-marks.h"
 #include "api/groups/standalone.h"
-#include "api/jobs/unjoined.h"
+#include "api/groups/summaries.h"
 #include "api/pipes.h"
 #include "api/queues.h"
 #include "base/alloc.h"
-#include "base/dead-letter-name.h"
-#include "base/text/job-result.h"
 #include "base/text/parse.h"
 #include "client/sharer.h"
 #include "proto/table.h"
@@ -128,78 +126,6 @@ static int places_of_sharer(drmq_client *c, const struct sharer *s, struct place
         return 0;
 }
 
-/* ---- Backlogs ---- */
-
-struct backlogs {
-        struct drmq_backlog *all; /* grow(): mem_free() */
-        size_t n, n_allocated;
-};
-
-/* Does nothing if @bs or @place is NULL. */
-static int backlogs_add(drmq_client *c,
-                        struct backlogs *bs,
-                        const struct place *place,
-                        struct drmq_backlog b) {
-        if (!bs || !place)
-                return 0;
-        b.group = client_keep_string(c, b.group);
-        b.topic = place->topic;
-        if (!b.group || !grow(bs->all, bs->n_allocated, bs->n + 1))
-                return client_no_memory(c);
-        bs->all[bs->n++] = b;
-        return 0;
-}
-
-static struct drmq_backlog backlog_of_queue(const Drmq__Proto__GroupStatus *m, bool is_known) {
-        const uint64_t n_left = m->end_offset - m->first_offset - m->n_done - m->n_gone;
-
-        return (struct drmq_backlog){
-                .group = m->group,
-                .n_due = n_left -
-                         MIN(n_left, m->n_leased + m->n_delayed + m->n_dying + m->n_unstable),
-                .n_retrying = m->n_retrying,
-                .oldest_due_usec = m->oldest_due_ms * USEC_PER_MSEC,
-                .is_known = is_known,
-        };
-}
-
-static struct drmq_backlog backlog_of_position(const Drmq__Proto__GroupPosition *m, bool is_known) {
-        return (struct drmq_backlog){
-                .group = m->group,
-                .n_due = m->end_offset - MIN(m->offset + m->n_gone, m->end_offset),
-                .oldest_due_usec = m->oldest_due_ms * USEC_PER_MSEC,
-                .is_known = is_known,
-        };
-}
-
-static int backlog_compare(const void *a, const void *b) {
-        const struct drmq_backlog *x = a, *y = b;
-
-        return strcmp(x->group, y->group) ?: strcmp(x->topic, y->topic);
-}
-
-/* Adds up the partitions of each group and topic into @sums, and returns the number of sums. */
-static size_t backlogs_sum(struct backlogs *bs, struct drmq_backlog *sums) {
-        size_t n = 0;
-
-        if (bs->n > 0)
-                qsort(bs->all, bs->n, sizeof(*bs->all), backlog_compare);
-        for (size_t i = 0; i < bs->n; i++) {
-                const struct drmq_backlog *b = bs->all + i;
-                struct drmq_backlog *sum = n > 0 ? sums + n - 1 : NULL;
-
-                if (!sum || backlog_compare(sum, b) != 0) {
-                        sums[n++] = *b;
-                        continue;
-                }
-                sum->n_due += b->n_due;
-                sum->n_retrying += b->n_retrying;
-                sum->oldest_due_usec = MAX(sum->oldest_due_usec, b->oldest_due_usec);
-                sum->is_known = sum->is_known && b->is_known;
-        }
-        return n;
-}
-
 /* ---- Status ---- */
 
 struct groups {
@@ -213,8 +139,9 @@ struct groups {
         bool lacks_leases;
         uint64_t member; /* optional: the one that lacks_corrupt is about */
         bool lacks_corrupt;
-        struct backlogs *backlogs; /* optional */
+        struct summaries *summaries; /* optional */
         bool omits_ordinary;
+        bool with_awaited; /* drmqd/core/groups/awaited.h */
 };
 
 /* Behind those that are known from the answer before. */
@@ -247,7 +174,9 @@ take_group_members(drmq_client *c, const Drmq__Proto__GroupStatus *m, struct drm
         return 0;
 }
 
-static int take_group(struct groups *gs, const Drmq__Proto__GroupStatus *m) {
+static int take_group(struct groups *gs,
+                      const Drmq__Proto__GroupsResponse *response,
+                      const Drmq__Proto__GroupStatus *m) {
         const struct place *place = places_find(gs->places, m->partition_id);
         struct drmq_group_info *g = gs->n > 0 ? &gs->infos[gs->n - 1] : NULL;
 
@@ -259,6 +188,12 @@ static int take_group(struct groups *gs, const Drmq__Proto__GroupStatus *m) {
                 return take_group_members(gs->client, m, g);
         if (!m->settings)
                 return client_no_sense(gs->client);
+        if (gs->summaries &&
+            summaries_add_queue(gs->summaries,
+                                (struct summary_topic){ place->topic, place->n_in_topic },
+                                response,
+                                m) < 0)
+                return -ENOMEM;
 
         if (!grow(gs->infos, gs->n_allocated, gs->n + 1))
                 return client_no_memory(gs->client);
@@ -276,7 +211,7 @@ static int take_group(struct groups *gs, const Drmq__Proto__GroupStatus *m) {
                 .first_offset = m->first_offset,
                 .next_offset = m->next_offset,
                 .end_offset = m->end_offset,
-                .n_left = m->end_offset - m->first_offset - m->n_done - m->n_gone,
+                .n_left = group_status_lag(m),
                 .n_leased = m->n_leased,
                 .n_waiting = m->n_waiting,
                 .n_delayed = m->n_delayed,
@@ -338,12 +273,7 @@ static int on_groups(int r, const ProtobufCMessage *answer, void *userdata) {
                 for (size_t k = 0; k < m->group[i]->n_member_row; k++)
                         gs->lacks_corrupt |= m->group[i]->member_row[k]->member == gs->member &&
                                              m->group[i]->member_row[k]->lacks_corrupt;
-                r = take_group(gs, m->group[i]);
-                if (r >= 0)
-                        r = backlogs_add(gs->client,
-                                         gs->backlogs,
-                                         places_find(gs->places, m->group[i]->partition_id),
-                                         backlog_of_queue(m->group[i], m->has_ages));
+                r = take_group(gs, m, m->group[i]);
                 if (r < 0)
                         return r;
         }
@@ -360,7 +290,8 @@ static int ask_shard(struct groups *gs, uint64_t shard, const char *group, bool 
         m.shard = shard;
         m.group = (char *) (group ?: "");
         m.members = with_members;
-        m.ages = gs->backlogs != NULL;
+        m.ages = m.workers = gs->summaries != NULL;
+        m.awaited = gs->with_awaited;
         m.max_leases = gs->holder ? 1024 : 0;
         gs->next_group_id = gs->next_member = 0;
         do {
@@ -623,6 +554,7 @@ struct position {
         struct drmq_group_position info;
         const struct place *place;
         uint64_t lag;
+        bool is_committed; /* always, unless there are summaries */
 };
 
 struct positions {
@@ -632,7 +564,7 @@ struct positions {
         size_t n, n_allocated;
         uint64_t next_partition_id;
         char *next_group;          /* mem_free() */
-        struct backlogs *backlogs; /* optional */
+        struct summaries *summaries; /* optional */
 };
 
 static int on_positions(int r, const ProtobufCMessage *answer, void *userdata) {
@@ -652,16 +584,12 @@ static int on_positions(int r, const ProtobufCMessage *answer, void *userdata) {
         for (size_t i = 0; i < m->n_position; i++) {
                 const Drmq__Proto__GroupPosition *p = m->position[i];
                 const struct place *place = places_find(ps->places, p->partition_id);
-                const struct drmq_backlog backlog = backlog_of_position(p, m->has_ages);
                 struct drmq_group_position *info = &ps->all[ps->n].info;
 
                 if (!place)
                         continue; /* its topic is new, or just gone */
-                r = backlogs_add(ps->client, ps->backlogs, place, backlog);
-                if (r < 0)
-                        return r;
-                if (p->is_uncommitted)
-                        continue;
+                if (ps->summaries && summaries_add_position(ps->summaries, place->topic, p) < 0)
+                        return -ENOMEM;
                 *info = (struct drmq_group_position){
                         .group = client_keep_string(ps->client, p->group),
                         .topic = place->topic,
@@ -671,7 +599,8 @@ static int on_positions(int r, const ProtobufCMessage *answer, void *userdata) {
                 };
                 if (!info->group)
                         return client_no_memory(ps->client);
-                ps->all[ps->n].lag = backlog.n_due;
+                ps->all[ps->n].lag = group_position_lag(p);
+                ps->all[ps->n].is_committed = !p->is_uncommitted;
                 ps->all[ps->n++].place = place;
         }
         mem_free(ps->next_group);
@@ -688,7 +617,7 @@ static int ask_shard_positions(struct positions *ps, uint64_t shard, const char 
         m.shard = shard;
         m.group = (char *) (group ?: "");
         m.positions = true;
-        m.ages = ps->backlogs != NULL;
+        m.ages = ps->summaries != NULL;
         ps->next_partition_id = 0;
         ps->next_group = mem_free(ps->next_group);
         do {
@@ -765,7 +694,10 @@ struct survey {
         struct places places;
         struct groups queues;
         struct positions positions;
-        struct backlogs backlogs;
+        struct summaries summaries;
+        bool with_members;
+        const char **unavailable_topics; /* kept by the client */
+        size_t n_unavailable_topics;
         uint64_t *unavailable; /* kept by the client */
         size_t n_unavailable;
 };
@@ -773,7 +705,7 @@ struct survey {
 static void survey_done(struct survey *s) {
         places_done(&s->places);
         mem_free(s->queues.infos);
-        mem_free(s->backlogs.all);
+        summaries_done(&s->summaries);
         mem_free(s->positions.all);
         mem_free(s->positions.next_group);
 }
@@ -782,7 +714,6 @@ static int survey_ask(drmq_client *c, struct survey *s, const char *group, usec_
         const usec_t timeout_usec = c->timeout_usec;
         int r = 0;
 
-        s->queues.backlogs = s->positions.backlogs = &s->backlogs;
         s->unavailable = client_keep(c, (s->places.n_shards + 1) * sizeof(uint64_t));
         if (!s->unavailable)
                 return client_no_memory(c);
@@ -794,7 +725,7 @@ static int survey_ask(drmq_client *c, struct survey *s, const char *group, usec_
 
                 c->timeout_usec = is_needed ? timeout_usec : MIN(timeout_usec, wait_usec);
                 if (!group || group_name_is_valid(group))
-                        r = ask_shard(&s->queues, shard, group, /* with_members= */ false);
+                        r = ask_shard(&s->queues, shard, group, s->with_members);
                 if (r >= 0)
                         r = ask_shard_positions(&s->positions, shard, group);
                 if (is_needed || (r != -EAGAIN && r != -ETIMEDOUT && r != -ENOTCONN))
@@ -832,86 +763,142 @@ static size_t survey_find_topics(const struct survey *s, const char **topics) {
         return n_unique;
 }
 
+/* Asks the shards, and sorts their rows. */
+static int survey_gather(drmq_client *c, struct survey *s, const char *group, usec_t wait_usec) {
+        int r;
+
+        summaries_init(&s->summaries, c);
+        s->queues.client = s->positions.client = c;
+        s->queues.places = s->positions.places = &s->places;
+        s->queues.summaries = s->positions.summaries = &s->summaries;
+        r = places_gather(c, &s->places);
+        if (r >= 0)
+                r = survey_ask(c, s, group, wait_usec);
+        if (r < 0)
+                return r;
+
+        s->unavailable_topics = (const char **) client_keep(c, (s->places.n + 1) * sizeof(char *));
+        if (!s->unavailable_topics)
+                return client_no_memory(c);
+        s->n_unavailable_topics = survey_find_topics(s, s->unavailable_topics);
+        if (s->queues.n > 0)
+                qsort(s->queues.infos, s->queues.n, sizeof(*s->queues.infos), info_compare);
+        if (s->positions.n > 0)
+                qsort(s->positions.all, s->positions.n, sizeof(struct position), position_compare);
+        return 0;
+}
+
+/* Completes @o, which may already have the members of ordered groups. */
+static int
+survey_summarize(drmq_client *c, struct survey *s, bool with_assumed, struct group_overview *o) {
+        struct drmq_group_info *queues = client_keep(c, (s->queues.n + 1) * sizeof(*queues));
+        int r = queues ? 0 : client_no_memory(c);
+
+        for (size_t i = 0; r >= 0 && i < o->n_members; i++)
+                r = summaries_add_member(&s->summaries, o->members + i);
+        if (r >= 0)
+                r = summaries_finish(&s->summaries,
+                                     s->unavailable_topics,
+                                     s->n_unavailable_topics,
+                                     with_assumed,
+                                     o);
+        for (size_t i = 0; r >= 0 && i < s->queues.n; i++) {
+                const struct drmq_group_info *g = s->queues.infos + i;
+
+                if (g->group_id != 0 || summaries_find(o, g->group, g->topic))
+                        queues[o->n_queues++] = *g;
+        }
+        o->queues = queues;
+        o->unavailable_shards = s->unavailable;
+        o->n_unavailable_shards = s->n_unavailable;
+        return r;
+}
+
+static int
+overview_add_members(drmq_client *c, const struct overview_query *q, struct group_overview *o) {
+        const usec_t timeout_usec = c->timeout_usec;
+        int r;
+
+        if (q->without_ordered || (q->group && !wide_name_is_valid(q->group)))
+                return 0;
+        c->timeout_usec = MIN(timeout_usec, q->wait_usec ?: timeout_usec);
+        r = client_add_ordered_members(c, q->group, &o->members, &o->n_members);
+        c->timeout_usec = timeout_usec;
+        o->lacks_members = q->wait_usec > 0 && (r == -EAGAIN || r == -ETIMEDOUT || r == -ENOTCONN);
+        return o->lacks_members ? 0 : r;
+}
+
+int client_group_overview(drmq_client *c,
+                          const struct overview_query *q,
+                          struct group_overview *ret) {
+        _cleanup_(survey_done) struct survey s = { .queues.with_awaited = true,
+                                                   .with_members = q->with_members };
+        struct group_offset *offsets;
+        int r;
+
+        *ret = (struct group_overview){};
+        r = survey_gather(c, &s, q->group, q->wait_usec);
+        if (r >= 0)
+                r = overview_add_members(c, q, ret);
+        if (r < 0)
+                return r;
+        ret->offsets = offsets = client_keep(c, (s.positions.n + 1) * sizeof(*offsets));
+        if (!offsets)
+                return client_no_memory(c);
+        for (; ret->n_offsets < s.positions.n; ret->n_offsets++) {
+                const struct position *p = s.positions.all + ret->n_offsets;
+
+                offsets[ret->n_offsets] = (struct group_offset){ p->info, p->lag, p->is_committed };
+        }
+        return survey_summarize(c, &s, q->with_assumed, ret);
+}
+
 struct kept_survey {
         struct drmq_groups_survey survey;
-        const uint32_t *n_in_topic; /* for each queue */
         size_t n_backlogs;
-        size_t n_allocated;
-        struct drmq_backlog backlogs[] _counted_by_(n_allocated);
+        struct drmq_backlog backlogs[] _counted_by_(n_backlogs);
 };
 
-static int survey_keep(drmq_client *c, struct survey *s, const struct drmq_groups_survey **ret) {
-        const size_t n_queues = s->queues.n, n_positions = s->positions.n;
+static int survey_keep(drmq_client *c,
+                       const struct survey *s,
+                       const struct group_overview *o,
+                       const struct drmq_groups_survey **ret) {
         struct kept_survey *result =
-                client_keep(c, sizeof(*result) + s->backlogs.n * sizeof(struct drmq_backlog));
-        struct drmq_group_info *queues = client_keep(c, (n_queues + 1) * sizeof(*queues));
+                client_keep(c, sizeof(*result) + o->n_summaries * sizeof(struct drmq_backlog));
         struct drmq_group_position *positions =
-                client_keep(c, (n_positions + 1) * sizeof(*positions));
-        uint64_t *lags = client_keep(c, (n_positions + 1) * sizeof(*lags));
-        uint32_t *n_in_topic = client_keep(c, (n_queues + 1) * sizeof(*n_in_topic));
-        const char **topics = (const char **) client_keep(c, (s->places.n + 1) * sizeof(*topics));
+                client_keep(c, (s->positions.n + 1) * sizeof(*positions));
+        uint64_t *lags = client_keep(c, (s->positions.n + 1) * sizeof(*lags));
+        size_t n_positions = 0;
 
-        if (!result || !queues || !positions || !lags || !topics || !n_in_topic)
+        if (!result || !positions || !lags)
                 return client_no_memory(c);
 
-        for (size_t i = 0; i < n_queues; i++)
-                queues[i] = s->queues.infos[i];
-        qsort(queues, n_queues, sizeof(*queues), info_compare);
-        for (size_t i = 0; i < n_queues; i++)
-                n_in_topic[i] = places_find(&s->places, queues[i].partition_id)->n_in_topic;
-        result->n_in_topic = n_in_topic;
-        if (n_positions > 0)
-                qsort(s->positions.all, n_positions, sizeof(struct position), position_compare);
-        for (size_t i = 0; i < n_positions; i++) {
-                positions[i] = s->positions.all[i].info;
-                lags[i] = s->positions.all[i].lag;
-        }
+        for (size_t i = 0; i < s->positions.n; i++)
+                if (s->positions.all[i].is_committed) {
+                        positions[n_positions] = s->positions.all[i].info;
+                        lags[n_positions++] = s->positions.all[i].lag;
+                }
         result->survey = (struct drmq_groups_survey){
-                .queues = queues,
-                .n_queues = n_queues,
+                .queues = o->queues,
+                .n_queues = o->n_queues,
                 .positions = positions,
                 .lags = lags,
                 .n_positions = n_positions,
                 .unavailable_shards = s->unavailable,
                 .n_unavailable_shards = s->n_unavailable,
-                .unavailable_topics = topics,
-                .n_unavailable_topics = survey_find_topics(s, topics),
+                .unavailable_topics = s->unavailable_topics,
+                .n_unavailable_topics = s->n_unavailable_topics,
         };
-        result->n_allocated = s->backlogs.n;
-        result->n_backlogs = backlogs_sum(&s->backlogs, result->backlogs);
-        for (struct drmq_backlog *b = result->backlogs; b < result->backlogs + result->n_backlogs;
-             b++)
-                if (bsearch((const void *) &b->topic,
-                            (const void *) topics,
-                            result->survey.n_unavailable_topics,
-                            sizeof(*topics),
-                            name_compare))
-                        b->is_known = false;
+        result->n_backlogs = o->n_summaries;
+        for (size_t i = 0; i < o->n_summaries; i++) {
+                const struct group_summary *g = o->summaries + i;
+
+                result->backlogs[i] =
+                        (struct drmq_backlog){ g->group,      g->topic,           g->n_due,
+                                               g->n_retrying, g->oldest_due_usec, g->is_known };
+        }
         *ret = &result->survey;
         return 0;
-}
-
-static bool is_same_queue(const struct drmq_group_info *a, const struct drmq_group_info *b) {
-        return streq(a->group, b->group) && streq(a->topic, b->topic);
-}
-
-size_t survey_n_unjoined(const struct drmq_groups_survey *survey, size_t i) {
-        const size_t n = CONTAINER_OF(survey, struct kept_survey, survey)->n_in_topic[i];
-        const struct drmq_group_info *g = survey->queues + i;
-        char owner[TOPIC_NAME_MAX + 1];
-        size_t n_joined = 1;
-
-        if ((i > 0 && is_same_queue(g - 1, g)) || name_is_internal(g->topic) ||
-            dead_letter_split(g->topic, owner) ||
-            bsearch((const void *) &g->topic,
-                    (const void *) survey->unavailable_topics,
-                    survey->n_unavailable_topics,
-                    sizeof(*survey->unavailable_topics),
-                    name_compare))
-                return 0;
-        while (i + n_joined < survey->n_queues && is_same_queue(g, g + n_joined))
-                n_joined++;
-        return n - MIN(n, n_joined);
 }
 
 _public_ int drmq_groups_survey_backlogs(const struct drmq_groups_survey *survey,
@@ -928,19 +915,17 @@ _public_ int drmq_groups_survey(drmq_client *c,
                                 const char *group,
                                 uint64_t wait_usec,
                                 const struct drmq_groups_survey **ret) {
-        _cleanup_(survey_done) struct survey s = {
-                .queues = { .client = c, .places = &s.places },
-                .positions = { .client = c, .places = &s.places },
-        };
+        _cleanup_(survey_done) struct survey s = {};
+        struct group_overview o = {};
         int r;
 
         assert_return(c, -EINVAL);
         assert_return(ret, -EINVAL);
 
-        r = places_gather(c, &s.places);
+        r = survey_gather(c, &s, group, wait_usec);
         if (r >= 0)
-                r = survey_ask(c, &s, group, wait_usec);
-        return r < 0 ? r : survey_keep(c, &s, ret);
+                r = survey_summarize(c, &s, /* with_assumed= */ false, &o);
+        return r < 0 ? r : survey_keep(c, &s, &o, ret);
 }
 
 /* ---- Changes ---- */
@@ -1200,6 +1185,45 @@ int client_check_no_consumers(drmq_client *c, const char *group, const char *top
         return n <= 0 ? n : check_no_consumer(c, infos, (size_t) n);
 }
 
+/* Like groups_gather(), and adds the first partition of each queue that awaits the group, because the mark of a pause is for that
+ * partition. An assumed group counts only if its topic is named, or if it is paused already. */
+static int pausable_gather(drmq_client *c,
+                           const char *group,
+                           const char *topic,
+                           struct drmq_group_info **ret,
+                           size_t *ret_n) {
+        const struct overview_query q = { group, .without_ordered = true, .with_assumed = topic };
+        struct group_overview o;
+        const int r = client_group_overview(c, &q, &o);
+
+        if (r < 0)
+                return r;
+        *ret = (struct drmq_group_info *) o.queues;
+        *ret_n = 0;
+        for (size_t i = 0; i < o.n_queues; i++)
+                if ((!topic || streq(o.queues[i].topic, topic)) &&
+                    (o.queues[i].group_id != 0 || o.queues[i].partition == 0))
+                        (*ret)[(*ret_n)++] = o.queues[i];
+        return *ret_n > 0 ? 0
+                          : groups_gather(c, group, topic, /* with_members= */ false, ret, ret_n);
+}
+
+/* Pauses or resumes the partitions on which the group exists. */
+static int change_existing(drmq_client *c,
+                           Drmq__Proto__GroupChange change,
+                           const struct drmq_group_info *infos,
+                           size_t n) {
+        _cleanup_(mem_freep) struct drmq_group_info *existing = new(struct drmq_group_info, n + 1);
+        size_t n_existing = 0;
+
+        if (!existing)
+                return client_no_memory(c);
+        for (size_t i = 0; i < n; i++)
+                if (infos[i].group_id != 0)
+                        existing[n_existing++] = infos[i];
+        return change_all(c, change, existing, n_existing);
+}
+
 _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *topic, bool on) {
         const Drmq__Proto__GroupChange change = on ? DRMQ__PROTO__GROUP_CHANGE__GROUP_PAUSE
                                                    : DRMQ__PROTO__GROUP_CHANGE__GROUP_RESUME;
@@ -1215,7 +1239,7 @@ _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *top
         r = places_gather(c, &places);
         if (r < 0)
                 return r;
-        r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
+        r = pausable_gather(c, group, topic, &infos, &n);
         if (r == -ENOENT) {
                 k = single_gather(c, group, topic, &alone);
                 if (k < 0)
@@ -1233,7 +1257,7 @@ _public_ int drmq_group_pause(drmq_client *c, const char *group, const char *top
                 r = groups_gather(c, group, topic, /* with_members= */ false, &infos, &n);
         }
         if (r >= 0)
-                r = change_all(c, change, infos, n);
+                r = change_existing(c, change, infos, n);
         if (r >= 0)
                 r = pause_marks_store(c,
                                       change,

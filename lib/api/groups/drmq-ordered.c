@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "api/drmq-producer.h"
+#include "api/groups/summaries.h"
 #include "base/alloc.h"
 #include "base/text/parse.h"
 
@@ -193,21 +194,15 @@ static int on_listing(int r, const ProtobufCMessage *answer, void *userdata) {
         return r;
 }
 
-_public_ int drmq_ordered_members(drmq_client *c,
-                                  const char *group,
-                                  const struct drmq_ordered_member **ret,
-                                  size_t *ret_n) {
+int client_add_ordered_members(drmq_client *c,
+                               const char *group,
+                               const struct drmq_ordered_member **ret,
+                               size_t *ret_n) {
         Drmq__Proto__OrderedGroupsRequest q = DRMQ__PROTO__ORDERED_GROUPS_REQUEST__INIT;
         struct listing l = { .client = c, .next_group = "" };
         struct drmq_ordered_member *kept;
         int r;
 
-        assert_return(c && ret && ret_n, -EINVAL);
-
-        r = group ? check_name(c, "group name", group) : 0;
-        if (r < 0)
-                return r;
-        client_forget(c);
         q.group = (char *) (group ?: "");
         do {
                 q.from_group = (char *) l.next_group;
@@ -226,6 +221,21 @@ _public_ int drmq_ordered_members(drmq_client *c,
         *ret = kept;
         *ret_n = l.n;
         return 0;
+}
+
+_public_ int drmq_ordered_members(drmq_client *c,
+                                  const char *group,
+                                  const struct drmq_ordered_member **ret,
+                                  size_t *ret_n) {
+        int r;
+
+        assert_return(c && ret && ret_n, -EINVAL);
+
+        r = group ? check_name(c, "group name", group) : 0;
+        if (r < 0)
+                return r;
+        client_forget(c);
+        return client_add_ordered_members(c, group, ret, ret_n);
 }
 
 /* ---- Offsets ---- */

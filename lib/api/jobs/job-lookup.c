@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "api/jobs/results.h"
+#include "api/jobs/run-history.h"
 #include "api/topics.h"
 #include "base/alloc.h"
 #include "proto/table.h"
@@ -16,7 +17,7 @@ struct search {
         uint64_t rank; /* of the best; 0: there is none */
         uint64_t complete_ms;
         struct job_description *description;
-        bool is_done, is_dead;
+        bool is_done, is_dead, is_letter_deleted;
         int error;
 };
 
@@ -137,6 +138,7 @@ static int on_described(int r, const ProtobufCMessage *answer, void *userdata) {
         d->ended_ms = time_of(job->ended_ms);
         s->is_done = job->is_done;
         s->is_dead = job->is_dead;
+        s->is_letter_deleted |= job->is_letter_deleted;
         return s->error;
 }
 
@@ -187,6 +189,7 @@ static bool on_report(_unused_ size_t i, const struct job_report *report, void *
         else if (report->state == RESULT_DEAD) {
                 d->error = keep_text(s, report->value, report->size);
                 d->attempts = report->attempt;
+                s->is_letter_deleted = report->is_letter_deleted;
         } else if (report->state == RESULT_PENDING) {
                 d->error = keep_text(s, report->last_error, strlen(report->last_error));
                 d->progress = keep_text(s, report->value, report->size);
@@ -196,6 +199,36 @@ static bool on_report(_unused_ size_t i, const struct job_report *report, void *
                         report->attempt - (report->attempt > 0 && !streq(d->state, "running"));
         }
         return true;
+}
+
+int client_consult_history(drmq_client *c, const char *topic, struct job_description *d) {
+        const struct run_filter f = {
+                topic, d->group, .has_job = true, .job = d->position, .keeps_results = true
+        };
+        const struct run_info *run;
+        struct run_page page;
+        const int r = client_list_runs(c, &f, 1, /* tail= */ nullptr, &page);
+
+        if (r < 0 || page.n == 0 || page.runs->job.offset != d->position.offset)
+                return r == -EPERM ? 0 : MIN(r, 0);
+        run = page.runs;
+        d->task = d->task ?: run->task;
+        d->attempts = MAX(d->attempts, (uint32_t) run->attempt - (run->end == RUN_SNOOZED));
+        if (d->started_ms == 0) {
+                d->worker = run->worker;
+                d->started_ms = time_of(run->started_ms);
+                d->ended_ms = time_of(run->ended_ms);
+        }
+        if (run->end != RUN_DONE && run->end != RUN_DEAD)
+                return 0;
+        d->state = run_end_names[run->end];
+        d->exit_status = (uint32_t) (run->status ?: 1) - 1;
+        return 1;
+}
+
+/* A job that was running at its cancellation or expiry may still have finished. */
+static bool may_hide_end(const char *state) {
+        return streq(state, "gone") || streq(state, "cancelled") || streq(state, "expired");
 }
 
 int client_describe_job(drmq_client *c,
@@ -241,10 +274,73 @@ int client_describe_job(drmq_client *c,
                 return r == -ERANGE ? -ENOENT : r;
         if (streq(ret->state, "pending") && !ret->group)
                 ret->state = ret->due_ms > 0 ? "delayed" : "ready"; /* no group has begun */
-        else if ((s.is_done || s.is_dead) &&
-                 (streq(ret->state, "gone") || streq(ret->state, "cancelled")))
+        else if ((s.is_done || s.is_dead) && may_hide_end(ret->state))
                 ret->state = s.is_done ? "done" : "dead";
+        ret->has_dead_letter = streq(ret->state, "dead") && !s.is_letter_deleted;
+        /* The brokers keep no record of a job without an id. */
+        if (ret->group && ret->attempts == 0 &&
+            (may_hide_end(ret->state) || streq(ret->state, "done"))) {
+                r = client_consult_history(c, topic, ret);
+                if (r < 0)
+                        return r;
+        }
         ret->knows_attempts =
                 ret->attempts > 0 || ret->is_pending || ret->id || streq(ret->state, "cancelled");
         return 0;
+}
+
+struct retry_search {
+        drmq_client *client;
+        struct retry_counts *counts;
+        uint64_t offset; /* where it continues; 0 after a response: it has ended */
+};
+
+static int on_retries(int r, const ProtobufCMessage *answer, void *userdata) {
+        const Drmq__Proto__JobFindResponse *m = (const void *) answer;
+        struct retry_search *s = userdata;
+        const Drmq__Proto__JobCount *count;
+
+        if (r < 0)
+                return r;
+        count = m->n_job == 1 ? m->job[0]->count : nullptr;
+        if (!count || (count->next_offset != 0 && count->next_offset <= s->offset))
+                return client_no_sense(s->client);
+        s->counts->n_pending += count->n_retries_pending;
+        s->counts->n_succeeded += count->n_retries_done;
+        s->counts->n_failed += count->n_retries_failed;
+        s->offset = count->next_offset;
+        return 0;
+}
+
+int client_count_retries(drmq_client *c,
+                         const char *topic,
+                         const char *group,
+                         struct drmq_job_id first,
+                         uint64_t n_jobs,
+                         uint64_t since_ms,
+                         struct retry_counts *counts) {
+        Drmq__Proto__JobFindRequest q = DRMQ__PROTO__JOB_FIND_REQUEST__INIT;
+        struct retry_search s = { c, counts, first.offset };
+        struct drmq_topic_info *t;
+        uint64_t id;
+        int r = client_find_topic(c, topic, &t);
+
+        if (r < 0 || first.partition >= t->n_partitions)
+                return MIN(r, 0);
+        id = t->partitions[first.partition].id;
+        q.partition_id = &id;
+        q.n_partition_id = 1;
+        q.group = (char *) group;
+        q.count_end = first.offset + n_jobs;
+        q.retried_ms = since_ms;
+        do {
+                q.offset = s.offset;
+                r = client_call_to(c,
+                                   t->partitions[first.partition].shard,
+                                   FRAME_JOB_FIND,
+                                   &q,
+                                   on_retries,
+                                   &s);
+        } while (r >= 0 && s.offset != 0);
+        return r;
 }

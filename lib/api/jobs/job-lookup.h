@@ -29,7 +29,7 @@ struct job_description {
         const char *id, *group, *task, *worker, *error, *progress;
         uint32_t attempts, n_retries, exit_status;
         int64_t sent_ms, due_ms, started_ms, ended_ms;
-        bool has_result, knows_attempts;
+        bool has_result, has_dead_letter, knows_attempts;
         bool is_pending; /* otherwise, n_snoozes is unknown */
         uint32_t n_snoozes;
 };
@@ -41,3 +41,20 @@ int client_describe_job(drmq_client *c,
                         const char *group,
                         struct drmq_job_id job,
                         struct job_description *ret);
+/* Sets the state of @d to "done" or "dead" if the job's last run in the history has ended so, and adds what else that run
+ * tells. The client's earlier results stay valid. Return: 1; 0 the history shows no such end; an error of libdrmq. */
+int client_consult_history(drmq_client *c, const char *topic, struct job_description *d);
+
+/* The jobs whose dead letters were retried after some time. */
+struct retry_counts {
+        uint64_t n_pending, n_succeeded, n_failed;
+};
+
+/* Adds those of the @n_jobs from @first on that had not ended at @since_ms. Return: 0; an error of libdrmq. */
+int client_count_retries(drmq_client *c,
+                         const char *topic,
+                         const char *group,
+                         struct drmq_job_id first,
+                         uint64_t n_jobs,
+                         uint64_t since_ms,
+                         struct retry_counts *counts);

@@ -46,6 +46,7 @@ static void add_run(struct reading *x, const Drmq__Proto__Run *m) {
                 .end = (enum run_end)(m->outcome % _RUN_END_MAX),
                 .stamp = m->stamp,
                 .attempt = m->attempt,
+                .n_retries = m->n_retries,
                 .duration_usec = m->duration_usec,
                 .due_ms = m->due_ms,
                 .started_ms = m->started_ms,
@@ -182,7 +183,8 @@ static int ask_shards_once(struct reading *x, const struct run_filter *f) {
         struct topics ts;
         int r;
 
-        client_forget(c);
+        if (!f->keeps_results)
+                client_forget(c);
         r = client_ask_topics(c, f->topic, &ts);
         if (r < 0)
                 return r;

@@ -20,6 +20,7 @@ struct run_filter {
         bool with_jobs;  /* as in RunsRequest */
         uint64_t before; /* the stamp and the partition of the previous page's last run */
         uint32_t before_partition;
+        bool keeps_results; /* the client's earlier results stay valid */
 };
 
 /* The strings are valid UTF-8. */
@@ -30,6 +31,7 @@ struct run_info {
         uint64_t stamp, attempt, duration_usec;
         uint64_t due_ms, started_ms, ended_ms;
         uint64_t status; /* the exit status plus 1 */
+        uint32_t n_retries; /* of the job's dead letter, before this run */
 };
 
 /* How far each partition of a topic has been read. Zero-initialize it. */

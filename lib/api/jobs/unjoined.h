@@ -11,9 +11,6 @@
         "No worker of group %s has joined %zu of the partitions of topic %s yet, so any jobs in "  \
         "them are neither listed nor counted"
 
-/* Returns the number of unjoined partitions if queue @i of the survey is the first of its group and topic, and
- * otherwise 0. */
-size_t survey_n_unjoined(const struct drmq_groups_survey *survey, size_t i);
 /* Details that do not fit in struct drmq_job. Zero-initialize it for the first page. */
 struct job_list_extras {
         size_t n_unjoined; /* the unjoined partitions that all pages have passed */

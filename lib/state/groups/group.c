@@ -615,7 +615,10 @@ group_init(struct group *g, struct groups *gs, struct partition *p, char *name, 
         g->used_ms = gs->entry_ms;
 }
 
-void group_init_unjoined(struct group *g, struct groups *gs, struct partition *p, const char *name) {
+void group_init_unjoined(struct group *g,
+                         struct groups *gs,
+                         struct partition *p,
+                         const char *name) {
         group_init(g, gs, p, (char *) name, /* id= */ 0);
         g->first_offset = g->next_offset = p->first_offset;
 }

@@ -472,6 +472,7 @@ def is_cancelled(job):
 def test_a_cancelled_handler_learns_of_it(w):
     job = w.run(FAMILY, 3, "polite")
     assert job.cancel() and is_cancelled(job) and Path("noticed").exists()
+    assert job.info().attempts == 1
     until(lambda: w.name not in SUPERVISED or have_ended(lines("pids")))
     w.still_works()
 
@@ -479,7 +480,7 @@ def test_a_cancelled_handler_learns_of_it(w):
 @case(TASKS)
 def test_a_cancelled_handler_that_continues_is_killed(w):
     job = w.run(FAMILY, 3, "stubborn")
-    assert job.cancel() and is_cancelled(job)
+    assert job.cancel() and is_cancelled(job) and job.info().attempts == 1
     until(lambda: have_ended(lines("pids")))
     w.still_works()
 

@@ -602,6 +602,19 @@ serves_store() { # NODE
         [[ $guesses == $'workers\nbilling' && $output == a ]]
 }
 
+@test "a directory remembers what a share consumer has received again" {
+        local data
+
+        data=$(drmqd_dir repeats)/data
+        mkdir "$(drmqd_dir repeats)"
+        tar -C "$(drmqd_dir repeats)" -xzf "$golden/repeats/killed.tar.gz"
+        drmqctl log dump "$data" | grep '2 received again'
+        as_of "$data" start_drmqd_as repeats
+        run drmqctl -b "unix:${data%data}socket" groups describe jobs --json
+        stop_drmqd repeats
+        jq -e '.redelivered == 2' <<<"$output"
+}
+
 @test "a directory remembers which group decides results" {
         local socket
 

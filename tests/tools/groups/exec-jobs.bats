@@ -167,7 +167,7 @@ verbose='seq 500000; touch printed; until [ -e go ]; do sleep 0.05; done; echo e
         wait_until has_lines pid0 1
         wait_until has_lines pid1 1
         run_timeout drmqctl jobs cancel "$topic" 0:1
-        expect 7
+        expect 0
         says 'is cancelled too'
         [[ $stderr != *'Could not'* ]]
         wait_until is_gone "$(<pid1)"
@@ -176,6 +176,7 @@ verbose='seq 500000; touch printed; until [ -e go ]; do sleep 0.05; done; echo e
         worker_exits 0
         run ! has_state 0:0 cancelled
         has_state 0:1 cancelled
+        drmqctl jobs history "$topic" 0:1 | grep 'cancelled while it was running'
         grep 'ended because the job is cancelled' "$dir/err"
 }
 

@@ -147,7 +147,7 @@ n_listings() { drmqctl metrics | awk '/^drmq_requests_total\{type="job_list"\}/ 
         start_worker "$topic" --backoff 1ms --exec 'echo run; read -r _ <"$dir/go"; exit 1'
         wait_until has_lines out 1
         run_timeout drmqctl jobs cancel "$topic" 0
-        expect 7
+        expect 0
         [ "$(results)" = "0:0 g running 0:0 - cancelled" ]
         timeout 30 sh -c 'echo >go'
         is_cancelled() { [ "$(state_of g 0)" = cancelled ]; }

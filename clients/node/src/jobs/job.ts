@@ -119,10 +119,13 @@ export type Outcome = {
   log?: string;
   isDeclined?: boolean;
   isSnoozed?: boolean;
+  /** It is rejected because its task has no attempt left. */
+  isExhausted?: boolean;
   /** A stop signal has reached the job's programs or its process. */
   isExcusable?: boolean;
 };
 export const RELEASE: Outcome = { route: "release" };
+export const CANCELLED: Outcome = { route: "nack", fields: ',"reason":"The job was cancelled while it was running"' };
 
 /** The code that runs jobs. `perform` never throws, and sets the job's policy before it calls the handler. */
 export type Performer = {
@@ -164,6 +167,7 @@ export function failure(policy: Policy, message: Message, text: string, error?: 
     reason,
     log: `failed in attempt ${attempt}${next}: ${text}`,
     isExcusable,
+    isExhausted: reject && !(error instanceof PermanentFailure),
   };
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs a worker's jobs in this process.
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { type Outcome, type Performer, RELEASE, RunningJob, failure } from "../jobs/job.js";
+import { CANCELLED, type Outcome, type Performer, RELEASE, RunningJob, failure } from "../jobs/job.js";
 import type { Policy } from "../jobs/policy.js";
 import { AHEAD_MS, type HeldJob, type Runner, type Source, Worker, type WorkerOptions } from "./worker.js";
 
@@ -74,7 +74,8 @@ class LocalRunner implements Runner {
       const outcome = await this.performer.perform(job);
       if (!this.#running.delete(held)) return;
       held.policy = job.policy;
-      this.worker.finish(held, job.isStopped ? RELEASE : outcome, performance.now() - held.begin);
+      const stopped = held.isCancelled ? CANCELLED : RELEASE;
+      this.worker.finish(held, job.isStopped ? stopped : outcome, performance.now() - held.begin);
     }
     this.#lanes--;
   }

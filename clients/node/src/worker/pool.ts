@@ -12,7 +12,7 @@ import type { Duplex } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { DrmqError } from "../base/errors.js";
 import { backoff } from "../base/gateway.js";
-import { type Outcome, RELEASE, failure } from "../jobs/job.js";
+import { CANCELLED, type Outcome, RELEASE, failure } from "../jobs/job.js";
 import { DEFAULT_POLICY, type Policy } from "../jobs/policy.js";
 import { isStop } from "../jobs/programs.js";
 import { hasPrograms, killFamily } from "./family.js";
@@ -339,7 +339,7 @@ export class Pool implements Runner {
       const isGuilty = isCauseKnown
         ? job.stop?.isHeard
         : child.running.size === 1 && ((ticket ?? own) === own || job.excuses >= EXCUSES_MAX);
-      if (this.#isInterrupted || job.isCancelled) this.worker?.finish(job, RELEASE);
+      if (this.#isInterrupted || job.isCancelled) this.worker?.finish(job, job.isCancelled ? CANCELLED : RELEASE);
       else if (isGuilty) {
         this.worker?.finish(job, {
           ...failure(this.#policy(job), job.message, text),

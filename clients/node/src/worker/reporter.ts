@@ -58,7 +58,7 @@ export class Reporter {
     const { route, fields, result, followUps, reason, log } = outcome;
     const content = followUps ? "follow" : result ? "result" : "";
     const own = place === "alone" ? job.id : place === "by reason" ? encode(reason) : "";
-    const key = `${job.source.path} ${route} ${content} ${own} ${fields}`;
+    const key = `${job.source.path} ${route} ${content} ${own} ${outcome.isExhausted} ${fields}`;
     const jobs = this.#requests.get(key);
     if (!jobs) this.#requests.set(key, [job]);
     else if (place === "first") jobs.unshift(job);
@@ -145,6 +145,7 @@ export class Reporter {
     const { source, outcome } = jobs[0];
     const headers: Record<string, string> = {};
     if (outcome.isDeclined) headers["Drmq-Decline"] = "1";
+    if (outcome.isExhausted) headers["Drmq-Last-Attempt"] = "1";
     // One task's failures must not pause the others.
     if (outcome.route === "nack" && source.taskAttempts) headers["Drmq-No-Breaker"] = "1";
     const fields = (outcome.fields ?? "") + listsOf(jobs);

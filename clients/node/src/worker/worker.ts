@@ -10,7 +10,7 @@ import { Interrupted, isRetriable } from "../base/errors.js";
 import { type Address, backoff } from "../base/gateway.js";
 import { type Duration, type Limits, milliseconds, printable, rejectOptions } from "../base/values.js";
 import type { Template } from "../jobs/client.js";
-import { type Message, type Outcome, RELEASE } from "../jobs/job.js";
+import { CANCELLED, type Message, type Outcome, RELEASE } from "../jobs/job.js";
 import type { Policy } from "../jobs/policy.js";
 import { watchPrograms } from "../jobs/programs.js";
 import { keeperInThread } from "./lease-thread.js";
@@ -415,9 +415,11 @@ export class Worker {
     this.#release((job) => job.isCancelled);
   }
 
-  /** Decides whether a failure counts. The broker ends a cancelled job when it is returned. */
+  /** Decides whether a failure counts. The broker ends a cancelled job, and records a nack as an attempt. */
   #conclude(job: HeldJob, outcome: Outcome): void {
-    if (job.isCancelled && outcome.route === "nack") return this.#reporter.add(job, RELEASE);
+    if (job.isCancelled && outcome.route === "nack") {
+      return this.#reporter.add(job, outcome.isDeclined ? RELEASE : CANCELLED);
+    }
     if (outcome.isExcusable && this.stopSignal === "received") {
       const log = "has failed, but keeps its attempt, because a signal has stopped its programs";
       return this.#reporter.add(job, { ...RELEASE, log });

@@ -108,6 +108,7 @@ class Outcome(NamedTuple):
     is_snoozed: bool = False
     reason: str = ""  # of a nack, as JSON
     has_reasons: bool = False  # they have moved to the jobs
+    is_exhausted: bool = False  # it is rejected because its task has no attempt left
 
     def end(self) -> str | None:
         """How the job's run has ended, if it counts as one."""
@@ -117,6 +118,7 @@ class Outcome(NamedTuple):
 
 
 ACK, RELEASE = Outcome("ack"), Outcome("release")
+CANCELLED = Outcome("nack", ',"reason":"The job was cancelled while it was running"')
 GROUP_POLICY = Policy()
 
 
@@ -328,7 +330,9 @@ class Job:
         )
         reason = describe(error, REASON_BYTES_MAX)
         delay = "" if delay_ms is None else f',"delay_ms":{delay_ms}'
-        return Outcome("nack", f',"reject":{encode(is_last)}{delay}', reason=reason_json(reason))
+        is_exhausted = is_last and not isinstance(error, PermanentFailure)
+        fields = f',"reject":{encode(is_last)}{delay}'
+        return Outcome("nack", fields, reason=reason_json(reason), is_exhausted=is_exhausted)
 
 
 class TaskJob(Job):

@@ -25,7 +25,7 @@ from .._base.gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
 from .._base.log import log
 from .._base.signals import BLAME_SECONDS, handle
 from .._base.values import Duration, encode, milliseconds
-from .._jobs.job import PLAIN_TASK, RELEASE, Job, Outcome, Policy, TaskJob
+from .._jobs.job import CANCELLED, PLAIN_TASK, RELEASE, Job, Outcome, Policy, TaskJob
 from .health import CONNECTING
 from .isolation import ALONE_JOBS, ALONE_SECONDS, SPARE_ATTEMPTS, Isolation, Stage
 from .keeper import EXTENDED_UNTIL, HEARTBEAT, LEASES_MAX, Board, Keeper, now_ms, tick_seconds
@@ -579,8 +579,8 @@ class LeaseHolder:
     # Reporting
 
     def _settle(self, job: Job, outcome: Outcome) -> None:
-        if outcome.route == "nack" and job._is_cancelled:
-            outcome = RELEASE
+        if job._is_cancelled and outcome.route != "ack":  # the broker ends the job, and records a nack as an attempt
+            outcome = CANCELLED if job._began and not outcome.is_declined else RELEASE
         elif outcome.is_excusable and self._is_signalled:
             log.warning("Job %s keeps its attempt and will run again, because a signal has stopped its programs", job)
             outcome = RELEASE
@@ -608,6 +608,8 @@ class LeaseHolder:
             body += f',"reasons":[{",".join(reasons)}]' if len(set(reasons)) > 1 else f',"reason":{reasons[0]}'
         path = f"{self._path(queue)}/{outcome.route}"
         headers = {"Drmq-Decline": "1"} if outcome.is_declined else {}
+        if outcome.is_exhausted:
+            headers["Drmq-Last-Attempt"] = "1"
         if outcome.route == "nack" and self._source.task_attempts:  # one task's failures must not pause the others
             headers["Drmq-No-Breaker"] = "1"
         runs = runs_field(jobs, jobs[0]._is_task) if outcome.end() else ""

@@ -40,7 +40,7 @@ export function JobFacts({ topic, job, runs, message }: { topic: string; job: Fo
     "Sent by": parentTopic && parent && <a href={jobLink(parentTopic, parent)}>Job {parent} of {parentTopic}</a>,
     Schedule: schedule && <a href={`${link("schedules")}?filter=${encodeURIComponent(schedule)}`}>{schedule}</a>,
     Priority: message?.priority,
-    Attempts: count(job.attempts_known ? job.attempts : runs[0]?.attempt),
+    Attempts: count(job.attempts_known ? job.attempts : undefined),
     "Manual retries": job.retries,
     Snoozes: job.snoozes,
     Worker: job.worker,

@@ -29,11 +29,11 @@ async function loadRates(signal: AbortSignal) {
   return enabled ? rates : undefined;
 }
 
-function nameCell({ topic, group, paused, counts }: QueueRow, seesGroups: boolean) {
+function nameCell({ topic, group, awaited, paused, counts }: QueueRow, seesGroups: boolean) {
   const state = STATES.find(([id]) => counts[id])?.[0];
   return (
     <span title={`Topic ${topic}${group && `, group ${group}`}`}>
-      <a href={group && isReadable({ topic }) ? viewLink("list", { topic, group, state }) : link("topics", topic)}>{topic}</a> {paused && <Badge tone="warn">paused</Badge>} <small>{group || (seesGroups ? "no worker yet" : "no group that you may see")}</small>
+      <a href={group && isReadable({ topic }) ? viewLink("list", { topic, group, state }) : link("topics", topic)}>{topic}</a> {paused && <Badge tone="warn">paused</Badge>} <small>{awaited || (!group && seesGroups) ? "no worker yet" : group || "no group that you may see"}</small>
     </span>
   );
 }
@@ -55,8 +55,8 @@ export function QueueList({ queues, onChange }: { queues: QueueRow[]; onChange: 
   const topics = usePoll(listQueueTopics, 10_000).data ?? [];
   const statistics = useQuery(listTasks, LAST_HOUR, 5000).data;
   const joined = new Set(queues.map((queue) => queue.topic));
-  const unjoined = topics.filter(({ name }) => !joined.has(name)).map(({ name, live_messages }): QueueRow => ({ topic: name, group: "", members: 0, paused: false, oldest_due_ms: null, counts: { ready: live_messages } }));
-  const rows = [...queues, ...unjoined].filter((row) => queueKey(row).toLowerCase().includes(search.toLowerCase()));
+  const hidden = topics.filter(({ name }) => !joined.has(name)).map(({ name }): QueueRow => ({ topic: name, group: "", members: 0, paused: false, oldest_due_ms: null, counts: {} }));
+  const rows = [...queues, ...hidden].filter((row) => queueKey(row).toLowerCase().includes(search.toLowerCase()));
   const rateOf = (row: QueueRow) => rates && (rates.get(queueKey(row)) ?? 0);
   const rateText = (perSecond: number | undefined) => (perSecond && perSecond < 1 ? `${compact(perSecond * 60)}/min` : rate(perSecond));
 
@@ -83,7 +83,7 @@ export function QueueList({ queues, onChange }: { queues: QueueRow[]; onChange: 
             ...STATES.map(stateColumn),
             { title: "Oldest", sort: (row) => row.oldest_due_ms ?? -1, cell: (row) => roughly(row.counts.ready ? row.oldest_due_ms : null), isNumber: true, width: "72px" },
             { title: "Rate", sort: (row) => rateOf(row) ?? -1, cell: (row) => rateText(rateOf(row)), isNumber: true, width: "84px" },
-            { title: "Workers", sort: (row) => row.members, cell: (row) => (row.group ? <a href={link("groups", row.group)}>{count(row.members)}</a> : "0"), isNumber: true, width: "84px" },
+            { title: "Workers", sort: (row) => row.members, cell: (row) => (row.group && !row.awaited ? <a href={link("groups", row.group)}>{count(row.members)}</a> : "0"), isNumber: true, width: "84px" },
             { title: "Limits", cell: (row) => (row.group ? <QueueLimits topic={row.topic} group={row.group} /> : UNKNOWN), width: "14%", isWide: true },
             { title: "Action", cell: (row) => (row.group ? pauseButton(row) : UNKNOWN), width: "84px" },
           ]}

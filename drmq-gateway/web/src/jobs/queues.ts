@@ -6,8 +6,8 @@ import type { JobState, Queue } from "./api";
 
 export const STATES: [JobState, string][] = [["ready", "Waiting"], ["running", "Running"], ["delayed", "Delayed"], ["retrying", "Retrying"], ["dead", "Dead"]];
 
-/** The group is empty if no worker has joined yet. */
-export interface QueueRow extends Queue, Pick<GroupRow, "members" | "paused" | "oldest_due_ms"> {
+/** An awaited group has not had a worker yet. The group is empty if the user may see none. */
+export interface QueueRow extends Queue, Pick<GroupRow, "members" | "awaited" | "paused" | "oldest_due_ms"> {
   counts: Partial<Record<JobState, number | null>>;
 }
 
@@ -17,7 +17,7 @@ export const isReadable = ({ topic }: { topic: string }) => may(["read", "topic"
 export const isChosen = (queue: Queue, { topic, group }: Queue) => (!topic || queue.topic === topic) && (!group || queue.group === group);
 
 export async function listQueues(signal: AbortSignal) {
-  const [{ groups, unavailable_shards }, letters] = await Promise.all([listGroups(signal), summarizeDeadLetters(signal)]);
+  const [{ groups, unavailable_shards }, letters] = await Promise.all([listGroups(signal, true), summarizeDeadLetters(signal)]);
   const dead = new Map(letters.queues.map((row) => [queueKey(row), row.waiting]));
   const queues = groups
     .filter((row) => row.kind === "queue" && (row.paused || splitDeadLetters(row.topic)?.group !== row.group)) // workers read their dead letters for on_dead

@@ -42,3 +42,6 @@ export async function mergeRuns({ starts, ...query }: Omit<RunQuery, "topic"> & 
   const complete_since = Math.max(0, ...rows.map((row) => row.complete_since ?? 0));
   return { runs, problem, complete_since, enabled: rows.every((row) => row.enabled), incomplete: rows.some((row) => row.incomplete), next: next.length > 0 ? next : undefined };
 }
+
+/** Each retry of a dead letter begins with attempt 1 again. */
+export const attemptName = ({ attempt, retries }: Run, prefix = "") => `${prefix}${attempt}${retries ? ` of retry ${retries}` : ""}`;

@@ -20,6 +20,11 @@ import { errorLine } from "../topics/failure";
 const PREVIEW_CHARACTERS = 300;
 const STATES = [["", "All"], ["failed", "Failed"]] as const;
 
+function retriedText({ pending, succeeded, failed }: { pending: number; succeeded: number; failed: number }) {
+  const parts = [succeeded && `${count(succeeded)} succeeded`, pending && `${count(pending)} pending`, failed && `${count(failed)} failed again`];
+  return `Retried since: ${parts.filter(Boolean).join(", ")}`;
+}
+
 export function BatchPage({ topic, batch }: { topic: string; batch: string }) {
   const { data, error } = useQuery(getBatch, { topic, batch }, 2000);
   const [state, setState] = useParameter("state");
@@ -36,7 +41,7 @@ export function BatchPage({ topic, batch }: { topic: string; batch: string }) {
         <Stat label="Jobs" value={count(data?.total)} detail={`in ${topic}`} />
         <Stat label="Pending" value={count(data?.pending)} />
         <Stat label="Succeeded" value={count(data?.succeeded)} />
-        <Stat label="Failed" value={count(data?.failed)} />
+        <Stat label="Failed" value={count(data?.failed)} detail={data?.retried && retriedText(data.retried)} />
       </div>
       <Card title="Jobs" actions={<><Segments<string> label="State" options={STATES} value={state} onChange={setState} /><Pager pages={pages} next={results.data?.next} /></>}>
         <Table
@@ -47,7 +52,7 @@ export function BatchPage({ topic, batch }: { topic: string; batch: string }) {
           empty={onlyFailed && results.data && <Empty icon="check" title={results.data.next || pages.start ? "No failed job on this page" : "No job of this batch is failed now"} />}
           columns={[
             { title: "Job", cell: (row) => <a href={jobLink(topic, row.job, data?.group)}>{row.job}</a>, width: "140px" },
-            { title: "State", cell: (row) => <StateBadge state={row.status ?? row.state} />, width: "120px" },
+            { title: "State", cell: (row) => <><StateBadge state={row.status ?? row.state} /> {row.retries && <small>in retry {row.retries}</small>}</>, width: "180px" },
             { title: "Result", cell: (row) => <code>{bytesText(row.value ?? "").slice(0, PREVIEW_CHARACTERS)}</code>, isWide: true },
           ]}
         />

@@ -68,7 +68,7 @@ export function GroupPage({ name }: { name: string }) {
         <div className={error ? "stack stale" : "stack"}>
           <div className="stats">
             <Stat label="Lag" value={count(group.lag)} detail="messages" trend={group.trend} color={color(3)} />
-            <Stat label="Members" value={count(group.members.length)} detail={`in ${plural(group.partitions.length, "partition")}`} />
+            <Stat label="Members" value={count(group.workers)} detail={`in ${plural(group.partitions.length, "partition")}`} />
             {firstQueue && (
               <>
                 <Stat label="Leased" value={total("leased")} detail="held by members" />

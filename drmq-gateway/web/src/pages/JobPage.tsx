@@ -15,7 +15,7 @@ import { JobFacts } from "../jobs/JobFacts";
 import { JobProgress } from "../jobs/JobProgress";
 import { journalOf } from "../jobs/journal";
 import { loadMessage } from "../jobs/message";
-import { collectRuns } from "../jobs/runs";
+import { attemptName, collectRuns } from "../jobs/runs";
 import { StateBadge } from "../jobs/StateBadge";
 import { bytesText, indentJson } from "../topics/content";
 import { MessageDetails } from "../topics/MessageDetails";
@@ -26,7 +26,7 @@ function attempt(run: Run, i: number) {
   return (
     <Entry
       key={i}
-      name={`Attempt ${run.attempt}`}
+      name={attemptName(run, "Attempt ")}
       badge={<StateBadge state={run.outcome} />}
       facts={[
         run.job !== run.first_job && `retried as ${run.job}`,
@@ -53,7 +53,7 @@ export function JobPage({ topic, name }: { topic: string; name: string }) {
   const runs = history.data?.runs ?? [];
   const journal = job && journalOf(topic, job, runs);
   const title = job?.id ?? runs[0]?.id ?? name;
-  const state = job?.state === "gone" && runs[0]?.outcome === "done" ? "done" : job?.state;
+  const isLetterDeleted = job?.state === "dead" && !job.has_dead_letter;
 
   function changed(done: Change) {
     setChange(done);
@@ -62,11 +62,12 @@ export function JobPage({ topic, name }: { topic: string; name: string }) {
 
   return (
     <>
-      <PageHeader title={title} parent={{ title: "Jobs", href: link("jobs") }} badge={state && <StateBadge state={state} />}>
-        {job && <JobActions queue={queue} state={job.state} jobs={[job.job]} name={`Job ${title}`} onChange={changed} />}
+      <PageHeader title={title} parent={{ title: "Jobs", href: link("jobs") }} badge={job && <StateBadge state={job.state} />}>
+        {job && !isLetterDeleted && <JobActions queue={queue} state={job.state} jobs={[job.job]} name={`Job ${title}`} onChange={changed} />}
       </PageHeader>
       <Notice>{error}</Notice>
       <Notice tone={change?.isComplete ? "good" : "warn"}>{change?.text}</Notice>
+      <Notice tone="warn">{isLetterDeleted && !change && "Its dead letter was deleted, so the job cannot be retried."}</Notice>
       {!job && !error && <Empty icon="clock" title="Loading" />}
       {job && (
         <div className={`columns wide-narrow job${error ? " stale" : ""}`}>

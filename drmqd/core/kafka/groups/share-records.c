@@ -308,8 +308,10 @@ static void count_repeats(const struct share_call *q,
         const struct lease *l = n > 0 ? lease_of(q, p, d, d->first_offset) : nullptr;
 
         if (l && l->is_inherited && shard_is_writable(p->shard) &&
-            broker_metadata_state(q->conn->conn->broker)->cluster.feature_level >= FEATURE_LEVEL_REPEATS)
-                group_write_repeats(coordinator_write(p->shard->coordinator), l->member->group->id, n);
+            broker_metadata_state(q->conn->conn->broker)->cluster.feature_level >=
+                    FEATURE_LEVEL_REPEATS)
+                group_write_repeats(
+                        coordinator_write(p->shard->coordinator), l->member->group->id, n);
 }
 
 /* Marks a delivery as not sent from @offset on. The next fetch takes it, or it is recalled. */

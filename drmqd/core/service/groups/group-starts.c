@@ -108,8 +108,10 @@ static uint64_t watch(struct broker *b, uint64_t partition_id, const char *group
         return UINT64_MAX;
 }
 
-uint64_t
-starts_of_uncommitted(struct broker *b, const struct partition *p, const char *group, bool is_kafka) {
+uint64_t starts_of_uncommitted(struct broker *b,
+                               const struct partition *p,
+                               const char *group,
+                               bool is_kafka) {
         const uint64_t offset = is_kafka ? watch(b, p->id, group) : 0;
 
         return offset > p->next_offset ? p->first_offset : MAX(offset, p->first_offset);

@@ -18,8 +18,10 @@ void starts_note_fetch(const struct request *r, uint64_t partition_id, uint64_t 
 /* For reports, on any topic: where a group has begun on a partition that it owns without a committed offset. An ordered group
  * begins at the first message. For a Kafka group, this is the lowest offset that any client fetched soon after the group asked for
  * its offset, or after the first call on a new leader. */
-uint64_t
-starts_of_uncommitted(struct broker *b, const struct partition *p, const char *group, bool is_kafka);
+uint64_t starts_of_uncommitted(struct broker *b,
+                               const struct partition *p,
+                               const char *group,
+                               bool is_kafka);
 void starts_free_notes(struct broker *b);
 
 /* Whether a group that joins or commits must first log @offset as its start. */

@@ -126,7 +126,8 @@ static int listing_add_receiver(const struct receiver *q, void *userdata) {
         return 0;
 }
 
-static bool is_same_queue(const struct listing *l, const struct group_row *a, const struct group_row *b) {
+static bool
+is_same_queue(const struct listing *l, const struct group_row *a, const struct group_row *b) {
         const struct state *metadata = broker_metadata_state(l->broker);
         const struct topic_partition *x = state_topic_partition(metadata, a->status.partition_id);
         const struct topic_partition *y = state_topic_partition(metadata, b->status.partition_id);

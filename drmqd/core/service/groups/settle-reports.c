@@ -61,7 +61,7 @@ bool settle_reports_init(struct settle_reports *sr, struct request *r) {
         }
         if (q->n_failure > 1)
                 qsort((void *) q->failure, q->n_failure, sizeof(void *), compare_reports);
-        sr->has_reason = q->reason.len > 0 || q->is_exhausted;
+        sr->has_reason = q->reason.len > 0 || (q->is_exhausted && q->n_failure == 0);
         sr->is_declined = q->is_declined;
         sr->disables_breaker = q->disables_breaker;
         sr->message = TAKE_PTR(q);
@@ -158,19 +158,22 @@ void settle_reports_write_row(struct settle_reports *sr,
         struct byte_writer *w = coordinator_write(s->coordinator);
         const bool may_report =
                 sr->message && (row->kind == SETTLE_NACK || row->kind == SETTLE_REJECT);
-        const bool is_exhausted = may_report && row->kind == SETTLE_REJECT && sr->message->is_exhausted;
+        const bool is_exhausted =
+                may_report && row->kind == SETTLE_REJECT && sr->message->is_exhausted;
         size_t n = 0;
 
         if (may_report && sr->has_reason)
                 sr->reports[n++] = (struct failure_report){
                         .last = OFFSET_MAX,
                         .failure = { .kind = FAILURE_REASON,
-                                     .exit_status = is_exhausted ? FAILURE_EXHAUSTED : 0,
                                      .text = sr->message->reason.data ?: (const uint8_t *) "",
                                      .n_text = sr->message->reason.len },
                 };
         else if (may_report)
                 n = gather_reports(sr, row);
+        for (size_t i = 0; is_exhausted && i < n; i++)
+                if (sr->reports[i].failure.kind == FAILURE_REASON)
+                        sr->reports[i].failure.exit_status = FAILURE_EXHAUSTED;
         if (n > 0)
                 failures_write(w, sr->reports, n);
         if (sr->is_declined && row->kind == SETTLE_NACK) {

@@ -314,8 +314,10 @@ static void describe(struct job_call *owned) {
                 row.is_dead = run->outcome == JOB_RUN_DEAD;
                 /* Of a letter on another shard, nothing is known here. */
                 row.is_letter_deleted =
-                        row.is_dead && state_partition(call->shard->state, run->letter_partition_id) &&
-                        !dead_letter_is_left(call->shard->state, run->letter_partition_id, run->letter_offset);
+                        row.is_dead &&
+                        state_partition(call->shard->state, run->letter_partition_id) &&
+                        !dead_letter_is_left(
+                                call->shard->state, run->letter_partition_id, run->letter_offset);
         }
 
         l = g && job_state(g, row.offset) == JOBS_RUNNING ? group_lease(g, row.offset) : NULL;

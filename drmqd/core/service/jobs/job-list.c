@@ -259,7 +259,10 @@ void handle_job_list(struct request *r) {
         if (!call)
                 return;
         if (!lists_dead(call)) {
-                g = find_group(call, &unjoined) ?: job_call_group(call, q->partition_id, "Only its dead letters can be listed");
+                g = find_group(call, &unjoined)
+                            ?: job_call_group(call,
+                                              q->partition_id,
+                                              "Only its dead letters can be listed");
                 if (!g) {
                         job_call_free(call);
                         return;

@@ -239,7 +239,8 @@ static void search_jobs(struct query *x) {
 }
 
 /* Returns the number of the job's deaths in one stream before this run. */
-static uint32_t count_deaths(const struct run_stream *t, const struct run_record *run, int64_t *budget) {
+static uint32_t
+count_deaths(const struct run_stream *t, const struct run_record *run, int64_t *budget) {
         uint32_t n = 0;
 
         for (const struct list *i = t->chunks.next; i != &t->chunks && --*budget > 0; i = i->next) {
@@ -269,7 +270,8 @@ static uint32_t count_retries(const struct query *x, const struct hit *hit, int6
         run = job_run_find(&gs->ids, first.partition_id, hit->record.offset, hit->key.group);
         if (run && run->last == hit->record.offset)
                 return run->n_retries;
-        for (const struct map_node *i = map_find_ge(&gs->history.series, &first); i && --*budget > 0;
+        for (const struct map_node *i = map_find_ge(&gs->history.series, &first);
+             i && --*budget > 0;
              i = map_next(i)) {
                 const struct run_series *s = CONTAINER_OF(i, struct run_series, by_key);
 

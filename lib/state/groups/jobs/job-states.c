@@ -122,8 +122,9 @@ int64_t group_first_retry_ms(struct group *g, int64_t now_ms) {
                 const struct waiting *w = group_first_retry(g, level);
                 uint64_t end;
 
-                for (unsigned i = 0; w && i < EXPIRED_RUNS_MAX &&
-                                     partition_live_run(g->partition, w->first, now_ms, &end) > w->last;
+                for (unsigned i = 0;
+                     w && i < EXPIRED_RUNS_MAX &&
+                     partition_live_run(g->partition, w->first, now_ms, &end) > w->last;
                      i++) {
                         const struct map_node *n = map_next(&w->in_state);
 
