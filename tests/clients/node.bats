@@ -29,7 +29,7 @@ setup() {
 @test "unusual handlers and values" { run_node_test handlers.test.mjs; }
 @test "Temporal values as times, durations and arguments" { run_node_test temporal.test.mjs; }
 @test "sends of one turn share a request" { run_node_test joining.test.mjs; }
-@test "the codec agrees with its plain definition" { run_node_test codec.test.cjs; }
+@test "the codec agrees with its plain definition" { run_node_test codec.test.mjs; }
 @test "waits, failures and starts share requests" { run_node_test requests.test.mjs; }
 @test "the supervised worker" { run_node_test supervisor.test.mjs; }
 @test "a worker fetches only what it can finish" { run_node_test pace.test.cjs; }

@@ -89,10 +89,10 @@ export class Codec {
       for (const key in copy) {
         const item = copy[key];
         if (typeof item === "string" || Number.isFinite(item) || !Object.hasOwn(copy, key)) continue;
-        if (item === undefined) delete copy[key];
-        else copy[key] = this.encode(item, depth + 1);
+        copy[key] = this.encode(item, depth + 1);
       }
-      return "$type" in value ? { $type: "object", value: Object.entries(copy) } : copy;
+      if (!("$type" in value)) return copy;
+      return { $type: "object", value: Object.entries(copy).filter(([, item]) => item !== undefined) };
     }
     for (const [name, matches, encode] of this.#encoders) {
       if (matches(value)) return { $type: name, value: this.encode(encode(value as never), depth + 1) };

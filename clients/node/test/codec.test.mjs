@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // Compares the codec with its plain definition, which has no short cuts, on random values.
-const assert = require("node:assert/strict");
-const { join } = require("node:path");
-const { test } = require("node:test");
-const { runInNewContext } = require("node:vm");
-const { App, currentJob } = require("drmq");
-const { startCapture } = require("drmq/testing");
-const { Codec } = require(join(require.resolve("drmq"), "../base/codec.js"));
-const { encodeData, parseData } = require(join(require.resolve("drmq"), "../base/values.js"));
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { test } from "node:test";
+import { URL } from "node:url";
+import { runInNewContext } from "node:vm";
+import { App, currentJob } from "drmq";
+import { startCapture } from "drmq/testing";
+
+const load = (path) => import(new URL(path, import.meta.resolve("drmq")));
+const { Codec } = await load("base/codec.js");
+const { encodeData, parseData } = await load("base/values.js");
 
 let seed = 1;
 const random = () => (seed = (seed * 48271) % 2147483647) / 2147483647;
@@ -17,7 +20,7 @@ const mostly = (usual, others) => pick(random() < 0.15 ? others : usual);
 const PLAIN = [null, true, 0, -7, 1.5, "", "é\ud800", "$type", 2 ** 53 - 1, 1 - 2 ** 53];
 const UNUSUAL = [
   ...[undefined, NaN, Infinity, 2 ** 53, -1e21, 1n, 2n ** 53n, -(10n ** 16n), Symbol("s"), () => 1, Array(2)],
-  ...[new Date(0), new Date(NaN), Buffer.from("b"), new Map(), new Error("e"), Object(1), Math, new (class Own {})()],
+  ...[new Date(0), new Date(NaN), Buffer.from("b"), new Map(), new Error("e"), Object(1), Math, Object.create({})],
   ...[
     { toJSON: () => NaN },
     Object.defineProperty({ a: 1 }, "toJSON", { value: () => 2n }),
