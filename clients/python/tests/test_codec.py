@@ -21,10 +21,12 @@ from drmq._models import Typed
 from drmq.testing import Capture
 
 
-class Text(str): ...
+class Text(str):
+    pass
 
 
-class Items(list[Any]): ...
+class Items(list[Any]):
+    pass
 
 
 class Level(enum.IntEnum):

@@ -78,7 +78,8 @@ class App:
                 (modules / "drmq").symlink_to(BUILT / "node")
                 (lab.directory / "package.json").write_text("{}")  # or "drmq" would be the package of the whole tree
                 shutil.copy(APPS / "tasks.mjs", lab.directory)
-            self.sender, self.worker = ["node", "tasks.mjs", "send"], ["node", BUILT / "node/dist/command.js", "tasks.mjs"]
+            self.sender = ["node", "tasks.mjs", "send"]
+            self.worker = ["node", BUILT / "node/dist/command.js", "tasks.mjs"]
         else:
             self.sender, self.worker = [PYTHON, "-c", "import tasks; tasks.main()"], [PYTHON, "-m", "drmq", "tasks:app"]
         self.worker += ["--processes=2", *option.get("worker", "").split()]
@@ -98,7 +99,8 @@ class App:
     @contextlib.contextmanager
     def working(self) -> Iterator[subprocess.Popen]:
         log = self.lab.directory / f"{self.queue}.log"
-        with log.open("w") as file, self.lab.running(*self.worker, env=self.env, stdout=file, stderr=file) as self.process:
+        with log.open("w") as file, self.lab.running(*self.worker, env=self.env, stdout=file, stderr=file) as worker:
+            self.process = worker
             try:
                 self.wait(lambda: log.read_text().count("The child is ready") == 2)
                 yield self.process
