@@ -5,8 +5,6 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#define HUGE_PAGE_BYTES ((size_t) 2 << 20)
-
 static long n_page_faults(void) {
         struct rusage usage = {};
 
@@ -51,5 +49,18 @@ void *huge_pages_map(_unused_ struct io *io, size_t n, bool *ret_is_huge) {
 }
 
 void huge_pages_unmap(_unused_ struct io *io, void *p, size_t n) {
+        (void) munmap(p, n);
+}
+
+/* Only a fault can ask the kernel for huge pages of a file. One that madvise() causes returns an error instead of SIGBUS.
+ * Without MADV_RANDOM, it would also load the next block. */
+void huge_pages_load(int fd, uint64_t pos, size_t n) {
+        uint8_t *p = mmap(nullptr, n, PROT_READ, MAP_SHARED, fd, (off_t) pos);
+
+        if (p == MAP_FAILED)
+                return;
+        if (madvise(p, n, MADV_HUGEPAGE) == 0 && madvise(p, n, MADV_RANDOM) == 0)
+                for (size_t at = 0; at < n && madvise(p + at, 1, MADV_POPULATE_READ) == 0;)
+                        at += HUGE_PAGE_BYTES;
         (void) munmap(p, n);
 }

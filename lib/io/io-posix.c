@@ -323,7 +323,10 @@ static void posix_prefetch(struct io_file *file, uint64_t pos, size_t n) {
         _cleanup_(fd_loan_done) struct fd_loan loan =
                 cached_fd_borrow(file_of(file)->fd, FD_USE_READ);
 
-        (void) posix_fadvise(loan.fd, (off_t) pos, (off_t) n, POSIX_FADV_WILLNEED);
+        if (pos % HUGE_PAGE_BYTES == 0 && n % HUGE_PAGE_BYTES == 0)
+                huge_pages_load(loan.fd, pos, n);
+        else
+                (void) posix_fadvise(loan.fd, (off_t) pos, (off_t) n, POSIX_FADV_WILLNEED);
 }
 
 static uint64_t posix_disk_bytes(_unused_ struct io *io) {

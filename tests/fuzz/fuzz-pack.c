@@ -40,7 +40,11 @@ static void fix_pack(uint8_t *p, size_t n) {
 static void read_store(struct io *io, const struct store *s, uint64_t id, uint64_t key) {
         for (enum pack_key what = PACK_KEY_OFFSET; what <= PACK_KEY_TIMESTAMP; what++) {
                 _cleanup_(read_result_done) struct read_result result = { 0 };
-                const struct store_query q = { id, what, key, UINT64_MAX, 4096, false, NULL };
+                const struct store_query q = { .partition_id = id,
+                                               .what = what,
+                                               .key = key,
+                                               .limit_offset = UINT64_MAX,
+                                               .max_bytes = 4096 };
                 const int r = store_read(io, s, &q, &result);
                 uint64_t next = key;
 

@@ -8,6 +8,7 @@
 #include "drmqd/core/service/excerpts.h"
 #include "drmqd/core/service/fetch-internal.h"
 #include "drmqd/core/service/fetch-size.h"
+#include "log/read/around.h"
 
 #define READS_MAX 1024u
 /* A read of the log holds its segments, of which a log that is never cleaned can have thousands. */
@@ -27,7 +28,7 @@
 struct wish {
         uint64_t partition_id, offset, limit;
         size_t min_bytes, max_bytes, likely_bytes;
-        bool is_scattered;
+        bool is_scattered, loads_around;
 };
 
 struct round {
@@ -120,6 +121,15 @@ static bool locate(const struct round *r,
         return range.end - range.first >= item->max_bytes / ret->message_bytes;
 }
 
+/* Whether the fetch reads most partitions of the shard, and will therefore want most of the batches in its files. */
+static bool reads_most_of(const struct fetch *f, const struct shard *s) {
+        size_t n = 0;
+
+        for (size_t i = 0; f->member == 0 && i < f->n_items; i++)
+                n += state_partition(s->state, f->items[i].partition_id) != nullptr;
+        return 2 * n > s->state->partitions.n_nodes;
+}
+
 bool round_plan_offer(struct round_plan *plan,
                       const struct fetch_item *item,
                       const struct shard *s,
@@ -165,6 +175,8 @@ bool round_plan_offer(struct round_plan *plan,
                 .max_bytes = item->max_bytes,
                 .likely_bytes = n_bytes,
                 .is_scattered = layout.is_scattered,
+                .loads_around = layout.batch_bytes >= AROUND_BATCH_BYTES_MIN &&
+                                reads_most_of(item->fetch, s),
         };
         return true;
 }
@@ -242,6 +254,8 @@ static bool create_reads(struct round *r) {
                         return false;
                 if (r->accepts_runs)
                         log_read_accept_runs(r->reads[i]);
+                if (w->loads_around)
+                        log_read_load_around(r->reads[i]);
         }
         return r->reads;
 }

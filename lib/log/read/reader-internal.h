@@ -41,6 +41,7 @@ struct log_read {
         uint64_t limit_offset;
         size_t max_bytes;
         usec_t begun_usec;
+        bool loads_around; /* log/read/around.h */
 
         /* The sources, in the order in which they are tried. */
         int cold_result;     /* log_read_cold_result() */

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "batch/batch.h"
 #include "batch/filler.h"
+#include "log/read/around.h"
 #include "log/read/reader-internal.h"
 #include "log/shard-log-internal.h"
 
@@ -243,6 +244,10 @@ void log_read_accept_runs(struct log_read *r) {
         r->result.run_limit_bytes = r->max_bytes;
 }
 
+void log_read_load_around(struct log_read *r) {
+        r->loads_around = true;
+}
+
 bool log_read_report(struct log_read *r) {
         struct row_miss miss = r->miss;
 
@@ -310,6 +315,7 @@ int log_read_run_store(struct log_read *r, struct pack_cursor *cursor) {
 
         q.skips_evicted = true; /* cold_result is 0 */
         q.cursor = cursor;
+        q.loads_around = r->loads_around;
         return store_read(r->io, r->store, &q, &r->result);
 }
 

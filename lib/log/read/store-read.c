@@ -3,6 +3,7 @@
 #include "log/read/store-read.h"
 
 #include "batch/filler.h"
+#include "log/read/around.h"
 
 #define AHEAD_BYTES_MAX ((size_t) 1 << 20)
 /* After a shorter extent, the kernel's read-ahead would mostly bring other partitions from the disk. */
@@ -96,6 +97,11 @@ take_row(struct reading *g, struct pack *p, struct pack_cursor *c, const struct 
                 c->ahead_bytes = MIN(c->ahead_bytes,
                                      2 * (g->end_offset - row->base_offset) * row->n_bytes /
                                              (row->next_offset - row->base_offset));
+        /* A sorted pack has no other batches in between. pack_cursor_batch() reports a file that cannot be opened. */
+        if (q->loads_around && p->info.has_segment && row->n_bytes >= AROUND_BATCH_BYTES_MIN &&
+            row->n_bytes <= ENTRY_BYTES_MAX &&
+            (c->data_file || io_open(c->io, p->data_path, IO_OPEN_READ, &c->data_file) >= 0))
+                file_load_around(c->data_file, row->pos, row->n_bytes);
         r = pack_cursor_batch(c, row, &batch);
         if (r == -EBADMSG)
                 return meet_corruption(g, p, row->next_offset);

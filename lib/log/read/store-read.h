@@ -13,6 +13,7 @@ struct store_query {
         uint64_t limit_offset;      /* batches from here on are not returned */
         size_t max_bytes;           /* as in shard_log_read(); a search by time returns one batch */
         bool skips_evicted;         /* a search by time that has found nothing in the bucket */
+        bool loads_around;          /* log/read/around.h */
         struct pack_cursor *cursor; /* keeps a pack open for the next query; may be NULL */
 };
 

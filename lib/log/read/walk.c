@@ -26,6 +26,7 @@
  */
 #include "base/alloc.h"
 #include "batch/batch.h"
+#include "log/read/around.h"
 #include "log/read/reader-internal.h"
 
 /* The first read of a run, a read in a stretch with few batches of the partition, the largest. */
@@ -57,6 +58,7 @@ struct walk {
         size_t segment_i;
         struct segment_cursor cursor;
         uint64_t stretch_end;
+        uint64_t loaded_end;     /* of the last call of load_around() in this segment */
         uint64_t n_bytes_before; /* read with cursors before this one */
         size_t hit_bytes;        /* entries with something for us, of what the cursor read */
         uint64_t batch_end_pos, dense_bytes; /* as in struct log_position */
@@ -457,6 +459,7 @@ static void begin_segment(struct walk *w, size_t i, uint64_t pos) {
         w->segment_i = i;
         w->stretch_end = pos + INDEX_DISTANCE_BYTES;
         w->hit_bytes = 0;
+        w->loaded_end = 0;
         w->batch_end_pos = pos;
         w->has_points = false;
         w->has_more_points = false;
@@ -625,6 +628,18 @@ static void note_cost(struct walk *w, uint64_t pos, uint64_t n_bytes) {
         m->cost_bytes = w->cursor.n_bytes_read + w->cursor.n_parts_read * CALL_BYTES;
 }
 
+/* The length of the next entry is not known yet. The last segment may be open, and a small write must not dirty a huge page. */
+static void load_around(struct walk *w) {
+        const struct segment_cursor *c = &w->cursor;
+        const uint64_t end = MIN(c->pos + READ_BYTES_MAX, c->end_pos);
+
+        if (!w->read->loads_around || !w->may_block || w->segment_i + 1 == w->read->n_segments ||
+            end <= w->loaded_end)
+                return;
+        file_load_around(c->segment->file, c->pos, (size_t) (end - c->pos));
+        w->loaded_end = ALIGN_TO(end, HUGE_PAGE_BYTES);
+}
+
 /* Walks on to the next entry of a stretch and looks at it. Return: as take_batch(). */
 static int walk(struct walk *w) {
         struct segment_cursor *c = &w->cursor;
@@ -647,6 +662,7 @@ static int walk(struct walk *w) {
                 c->stays = false;
         }
         c->may_defer = !w->may_block; /* the disk is faster with one read */
+        load_around(w);
         k = segment_cursor_next(c, ENTRY_VERIFY_HEADER, &e, &pos);
         if (k == -EBADMSG) {
                 k = step_over(w);

@@ -74,8 +74,11 @@ static uint64_t find_missing(const struct shard *s, const struct partition *p) {
         for (uint64_t offset = partition_next_live(p, store_evicted_offset(store, p->id));
              offset < store_next_offset(store, p->id);) {
                 _cleanup_(read_result_done) struct read_result result = { 0 };
-                const struct store_query q = { p->id,     PACK_KEY_OFFSET, offset, UINT64_MAX,
-                                               1U << 20U, false,           NULL };
+                const struct store_query q = { .partition_id = p->id,
+                                               .what = PACK_KEY_OFFSET,
+                                               .key = offset,
+                                               .limit_offset = UINT64_MAX,
+                                               .max_bytes = 1U << 20U };
 
                 if (store_read(s->io, store, &q, &result) <= 0)
                         return offset;

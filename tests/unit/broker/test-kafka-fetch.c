@@ -4,6 +4,7 @@
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/fetch-size.h"
 #include "drmqd/core/shard/shard.h"
+#include "log/read/around.h"
 #include "log/store/store.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
@@ -25,7 +26,7 @@ struct limits {
 
 static const struct limits defaults = { 1, 50 * MEGABYTE, MEGABYTE };
 static usec_t rtt_usec;
-static uint64_t n_prefetched_bytes, n_disk_bytes;
+static uint64_t n_prefetched_bytes, n_blocks, n_disk_bytes;
 static bool is_on_disk;
 
 static struct io_segments fake_segments(_unused_ struct io_stream *s) {
@@ -36,8 +37,10 @@ static uint64_t fake_disk_bytes(_unused_ struct io *io) {
         return n_disk_bytes += is_on_disk;
 }
 
-static void count_prefetch(_unused_ struct io_file *f, _unused_ uint64_t pos, size_t n) {
+static void count_prefetch(_unused_ struct io_file *f, uint64_t pos, size_t n) {
         n_prefetched_bytes += n;
+        if (pos % HUGE_PAGE_BYTES == 0 && n % HUGE_PAGE_BYTES == 0)
+                n_blocks += n / HUGE_PAGE_BYTES;
 }
 
 static void begin(struct node *n, unsigned depth, size_t value_bytes) {
@@ -165,7 +168,7 @@ static size_t fetch(struct node *n, struct limits limits) {
         return n_bytes;
 }
 
-static void sort(struct node *n) {
+static void move_to_store(struct node *n) {
         struct shard *s = broker_find_shard(n->f.broker, 1);
 
         cleaner_log_entry(s->cleaner);
@@ -173,7 +176,15 @@ static void sort(struct node *n) {
         cleaner_flush(s->cleaner);
         broker_fixture_run(&n->f, 120 * USEC_PER_SEC);
         ASSERT_EQ(store_next_offset(shard_log_store(s->log), n->first), n->depth);
-        ASSERT_FALSE(shard_log_store(s->log)->packs[0]->info.has_segment);
+}
+
+static bool is_sorted(const struct node *n) {
+        return !shard_log_store(broker_find_shard(n->f.broker, 1)->log)->packs[0]->info.has_segment;
+}
+
+static void sort(struct node *n) {
+        move_to_store(n);
+        ASSERT_TRUE(is_sorted(n));
 }
 
 /* Returns the size of a response after the node has adapted to a consumer that pauses for so long. */
@@ -262,6 +273,33 @@ TEST(large_batches_are_read_ahead) {
         begin(&n, 60, 100000);
         (void) steady_bytes(&n, defaults, 1000);
         ASSERT_GT(n.f.broker->n_ahead_reads, 0);
+        end(&n);
+}
+
+static uint64_t count_blocks(struct node *n) {
+        n_blocks = 0;
+        (void) steady_bytes(n, defaults, 1000);
+        return n_blocks;
+}
+
+TEST(only_a_reader_of_most_partitions_loads_the_blocks_around_large_batches) {
+        struct node n;
+        uint64_t other;
+
+        begin(&n, 9, 600000);
+        ASSERT_GT(count_blocks(&n), 0);
+        move_to_store(&n);
+        ASSERT_FALSE(is_sorted(&n));
+        ASSERT_GT(count_blocks(&n), 0);
+
+        other = broker_client_topic(&n.c, "other", PARTITIONS);
+        for (unsigned i = 0; i < PARTITIONS; i++) {
+                struct broker_produce p = { other + i, broker_batch(-1, -1, -1, 1, 10) };
+
+                broker_reply_free(broker_client_wait(
+                        &n.c, broker_client_send_produce(&n.c, &p, 1, /* atomic= */ false)));
+        }
+        ASSERT_EQ(count_blocks(&n), 0);
         end(&n);
 }
 

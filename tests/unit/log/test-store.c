@@ -331,9 +331,11 @@ TEST(search_by_append_time_and_by_timestamp) {
         ASSERT_OK(adopt(&x, false));
         for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
                 _cleanup_(read_result_done) struct read_result result = { 0 };
-                const struct store_query q = {
-                        2, cases[i].what, (uint64_t) cases[i].key, 1000, 1, false, NULL
-                };
+                const struct store_query q = { .partition_id = 2,
+                                               .what = cases[i].what,
+                                               .key = (uint64_t) cases[i].key,
+                                               .limit_offset = 1000,
+                                               .max_bytes = 1 };
 
                 ASSERT_EQ(store_read(x.f.io, shard_log_store(x.f.log), &q, &result),
                           cases[i].offset >= 0);
