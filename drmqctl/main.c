@@ -67,7 +67,7 @@ static const struct verb_group groups[] = {
         { NULL, "inspect and pause the balancer", { balance_verbs } },
         { NULL, "show and change the configuration", { config_verbs } },
         { NULL, "keep topics, users and permissions in files", { apply_verbs } },
-        { "Look after the data",
+        { "Look after the data (drmq-snapshot makes and restores backups)",
           "free disk space; verify and repair files",
           { clean_verbs, scrub_verbs } },
         { NULL, "manage cold storage in a bucket", { cold_verbs } },

@@ -154,7 +154,7 @@ static int put_shards(struct writer *w, const struct status_screen *s) {
                 return r;
         for (size_t i = 0; i < s->n_shards; i++)
                 add_shard(o, s->shards + i, s->node);
-        return output_write(o, OUTPUT_TABLE, w);
+        return output_write_for(o, OUTPUT_TABLE, STDOUT_FILENO, w);
 }
 
 /* Counts the lines that the text takes on a terminal, which wraps long ones. */
@@ -182,7 +182,7 @@ static int put_screen(struct writer *w, const struct status_screen *s) {
                 put_field(w, "Next", "%s [%s]", s->worst->type.action, s->worst->type.code);
         put_node(w, s);
         writer_put_byte(w, '\n');
-        r = output_write(s->nodes, OUTPUT_TABLE, w);
+        r = output_write_for(s->nodes, OUTPUT_TABLE, STDOUT_FILENO, w);
         if (r < 0)
                 return r;
         writer_put_byte(w, '\n');

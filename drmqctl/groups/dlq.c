@@ -8,6 +8,8 @@
 
 #include "api/jobs/results.h"
 #include "api/jobs/unjoined.h"
+#include "api/queues.h"
+#include "api/topics.h"
 #include "base/map.h"
 #include "base/runs.h"
 #include "base/text/plural.h"
@@ -103,6 +105,89 @@ static int find_topics(drmq_client *c,
         return 0;
 }
 
+/* The distinct groups of a topic. */
+struct group_names {
+        char first[TOPIC_NAME_MAX + 1], second[TOPIC_NAME_MAX + 1];
+        bool has_hidden;
+};
+
+static void add_group_name(const char *group, void *userdata) {
+        struct group_names *g = userdata;
+
+        if (!group)
+                g->has_hidden = true;
+        else if (!streq(group, g->first))
+                (void) snprintf(g->first[0] ? g->second : g->first, sizeof(g->first), "%s", group);
+}
+
+/* Dead letters can outlast their group and their topic. Return: 0; negative errno, logged. */
+static int find_group_names(drmq_client *c, const char *topic, struct group_names *ret) {
+        const struct drmq_topic_info *info;
+        struct dead_topic *letters = nullptr;
+        size_t n = 0;
+        int r;
+
+        r = find_topics(c, /* group= */ nullptr, topic, &letters, &n);
+        if (r < 0)
+                return r;
+        for (size_t i = 0; i < n; i++) {
+                add_group_name(letters[i].group, ret);
+                dead_topic_done(&letters[i]);
+        }
+        mem_free(letters);
+
+        r = client_topic_describe(c, topic, add_group_name, ret, &info);
+        if (r >= 0 && !ret->first[0])
+                r = client_declared_group(c, topic, ret->first, sizeof(ret->first));
+        return r >= 0 || (r == -ENOENT && n > 0)
+                       ? 0
+                       : connect_error(c, r, "Cannot find the group of %.249s", topic);
+}
+
+int complete_queue(const struct view *v, char ***args, size_t *n_args) {
+        static struct group_names groups;
+        static char *queue[2];
+        char *topic = (*args)[0];
+        int r;
+
+        if (*n_args > 1)
+                return 0;
+        r = find_group_names(v->client, topic, &groups);
+        if (r < 0)
+                return r;
+        if (groups.second[0]) {
+                log_error(
+                        "Topic %s has several groups, such as %s and %s. Name one of them before the topic",
+                        topic,
+                        groups.first,
+                        groups.second);
+                return EXIT_USAGE;
+        }
+        if (groups.has_hidden) {
+                log_error(
+                        "Topic %s has a group that you may not see. Name your group before the topic",
+                        topic);
+                return EXIT_USAGE;
+        }
+        if (!groups.first[0]) {
+                log_error("Topic %s has no group, because no worker has joined it yet", topic);
+                return EXIT_FAILED;
+        }
+        queue[0] = groups.first;
+        queue[1] = topic;
+        *args = queue;
+        *n_args = ELEMENTSOF(queue);
+        return 0;
+}
+
+/* Whether the only argument of dlq list is a topic. A group of that name comes first. */
+static bool is_only_topic(drmq_client *c, const char *name) {
+        struct drmq_topic_info *info;
+
+        return group_has_consumed(c, name, /* topic= */ nullptr) == 0 &&
+               client_find_topic(c, name, &info) >= 0;
+}
+
 static int dlq_list(char **args, size_t n_args, void *userdata) {
         static const struct output_column columns[] = {
                 { "GROUP", "group", OUTPUT_TEXT },          { "TOPIC", "topic", OUTPUT_TEXT },
@@ -117,7 +202,10 @@ static int dlq_list(char **args, size_t n_args, void *userdata) {
 
         r = find_topics(
                 v->client, n_args > 0 ? args[0] : NULL, n_args > 1 ? args[1] : NULL, &topics, &n);
-        if (r >= 0 && n == 0 && n_args > 0)
+        if (r >= 0 && n == 0 && n_args == 1 && is_only_topic(v->client, args[0])) {
+                topics = mem_free(topics);
+                r = find_topics(v->client, /* group= */ nullptr, args[0], &topics, &n);
+        } else if (r >= 0 && n == 0 && n_args > 0)
                 r = none_there(v, args[0], n_args > 1 ? args[1] : NULL);
         if (r != 0) {
                 mem_free(topics);
@@ -298,8 +386,7 @@ bool put_base64(struct output *o, const void *p, size_t n) {
         return is_complete;
 }
 
-/* Makes any bytes printable on one line. The output layer already replaces the control characters. */
-static bool put_printable(struct output *o, const uint8_t *p, size_t n) {
+bool put_printable(struct output *o, const uint8_t *p, size_t n) {
         const bool is_valid = is_text(p, n);
         _cleanup_(mem_freep) uint8_t *text = NULL;
 
@@ -327,11 +414,14 @@ static const void *find_header(const drmq_message *m, const char *wanted, size_t
         return NULL;
 }
 
-/* Adds the cells for a header that can hold any bytes: as text, and as base64. */
+/* Adds the cells for a header that can hold any bytes: as text, and as base64. A table gets only the line with the error. */
 static bool put_header(const struct show *s, const drmq_message *m, const char *wanted) {
         size_t n_text;
         const void *text = find_header(m, wanted, &n_text);
 
+        if (text && s->view->form != OUTPUT_JSON)
+                text = job_error_line(
+                        text, &n_text, /* is_output= */ streq(wanted, DEAD_HEADER_STDERR));
         return (s->view->form == OUTPUT_JSON ? put_bytes(s->output, text, n_text)
                                              : put_printable(s->output, text, n_text)) &&
                put_base64(s->output, text, n_text);
@@ -509,9 +599,7 @@ static int dlq_show(char **args, size_t n_args, void *userdata) {
         struct show s = { .view = userdata, .letters = &t };
         int r;
 
-        (void) n_args;
-
-        r = dlq_filter_get(&s.filter);
+        r = dlq_filter_get(&s.filter) ?: complete_queue(s.view, &args, &n_args);
         if (r != 0)
                 return r;
         memcpy(s.columns, letter_columns, sizeof(s.columns));
@@ -604,8 +692,9 @@ static int dlq_redrive(char **args, size_t n_args, void *userdata) {
         struct redrive d;
         int r;
 
-        (void) n_args;
-
+        r = complete_queue(v, &args, &n_args);
+        if (r != 0)
+                return r;
         r = find_letters(v, args, &t);
         if (r == -ENOENT)
                 return none_there(v, args[0], args[1]);
@@ -668,8 +757,9 @@ static int dlq_purge(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         int r;
 
-        (void) n_args;
-
+        r = complete_queue(v, &args, &n_args);
+        if (r != 0)
+                return r;
         r = find_letters(v, args, &t);
         if (r == -ENOENT)
                 return none_there(v, args[0], args[1]);
@@ -693,6 +783,10 @@ static int dlq_purge(char **args, size_t n_args, void *userdata) {
         return EXIT_DONE;
 }
 
+static int errors(char **args, size_t n_args, void *userdata) {
+        return complete_queue(userdata, &args, &n_args) ?: dlq_errors(args, n_args, userdata);
+}
+
 static int parse_rate(const struct options *o, _unused_ int key, const char *value) {
         return options_rate(o, value, &arg_rate);
 }
@@ -711,36 +805,41 @@ const struct verb dlq_verbs[] = {
           "[GROUP [TOPIC]]",
           "count dead letters by group and topic",
           dlq_list,
-          .example = "dlq list billing" },
+          .example = "dlq list billing",
+          .details = "A single argument can also be a topic, unless a group has that name." },
         { "dlq errors",
-          "GROUP TOPIC",
+          "[GROUP] TOPIC",
           "count dead letters by their error",
-          dlq_errors,
+          errors,
           .example = "dlq errors billing orders --since 2h",
+          .completes = "GROUP|TOPIC TOPIC",
           .details = "dlq show, dlq retry and dlq delete take the same options.",
           .option_at = dlq_filter_option_at },
         { "dlq show",
-          "GROUP TOPIC",
+          "[GROUP] TOPIC",
           "show dead letters and why they failed",
           dlq_show,
           .example = "dlq show billing orders",
+          .completes = "GROUP|TOPIC TOPIC",
           .details =
-                  "With a filter, it shows the letters that dlq retry or dlq delete would change.",
+                  "With a filter, it shows the letters that dlq retry or dlq delete would change. jobs show prints a whole traceback.",
           .option_at = dlq_filter_option_at },
         { "dlq redrive",
-          "GROUP TOPIC",
+          "[GROUP] TOPIC",
           "append each dead letter to its topic once, as a new message",
           dlq_redrive,
           .example = "dlq redrive billing orders --rate 100/s",
+          .completes = "GROUP|TOPIC TOPIC",
           .details = "Groups that had already finished these messages process them a second time, "
                      "and in a compacted topic they replace newer values. Both need --all-groups. "
                      "dlq retry sends to one group only.",
           .options = redrive_options },
         { "dlq purge",
-          "GROUP TOPIC",
+          "[GROUP] TOPIC",
           "delete dead letters",
           dlq_purge,
           .example = "dlq purge billing orders",
+          .completes = "GROUP|TOPIC TOPIC",
           .details = "Asks for confirmation on a terminal, and otherwise needs --yes.",
           .options = yes_options },
         {},

@@ -111,7 +111,9 @@ static bool put_error(const struct view *v, struct output *o, const struct drmq_
 
         if (p && v->form != OUTPUT_JSON)
                 p = job_error_line(p, &n, /* is_output= */ j->exit_status >= 0);
-        return put_preview(v, o, p, n, n);
+        if (!view_is_table(v))
+                return put_preview(v, o, p, n, n);
+        return put_printable(o, (const uint8_t *) p, p ? n : 0) && put_base64(o, nullptr, 0);
 }
 
 static bool put_job(const struct view *v,
@@ -241,15 +243,18 @@ static int list_state(struct listing *l, const struct view *v, char **args, uint
         return r;
 }
 
-static int jobs_list(char **args, _unused_ size_t n_args, void *userdata) {
+static int jobs_list(char **args, size_t n_args, void *userdata) {
         const struct view *v = userdata;
         const uint64_t limit = arg_limit ?: JOBS_LIMIT_DEFAULT;
         char text[JOB_CURSOR_SIZE];
         struct listing l;
-        int r = 0;
+        int r;
 
         if (listing_init(&l) < 0)
                 return EXIT_USAGE;
+        r = complete_queue(v, &args, &n_args);
+        if (r != 0)
+                return r;
         while (r >= 0 && l.state <= l.last_state && l.n_shown < limit)
                 r = list_state(&l, v, args, limit);
         r = listing_print(&l, v) ?: r;
@@ -609,12 +614,20 @@ static int change_matching(const struct view *v, const char *verb, char **args, 
 }
 
 static int dlq_retry(char **args, size_t n_args, void *userdata) {
+        const int r = complete_queue(userdata, &args, &n_args);
+
+        if (r != 0)
+                return r;
         if (dlq_filter_is_given())
                 return change_matching(userdata, "retry", args, n_args);
         return change_for_group(userdata, "retry", drmq_jobs_retry_dead, args, n_args);
 }
 
 static int dlq_delete(char **args, size_t n_args, void *userdata) {
+        const int r = complete_queue(userdata, &args, &n_args);
+
+        if (r != 0)
+                return r;
         if (dlq_filter_is_given() || n_args == 2)
                 return change_matching(userdata, "delete", args, n_args);
         return change_for_group(userdata, "delete", drmq_jobs_delete_dead, args, n_args);
@@ -643,14 +656,15 @@ static const struct verb_option show_options[] = {
 #define JOB_HELP                                                                                   \
         "A JOB is [PARTITION:]OFFSET, or the id that it was sent with. Write id:4711 for an id that looks like a position."
 #define FILTER_HELP                                                                                \
-        " With a filter, it counts the letters first. It then asks for confirmation on a terminal, and otherwise needs --yes."
+        " A JOB needs the GROUP. With a filter, it counts the letters first. It then asks for confirmation on a terminal, and otherwise needs --yes."
 
 const struct verb jobs_verbs[] = {
         { "jobs list",
-          "GROUP TOPIC",
+          "[GROUP] TOPIC",
           "list the jobs of a lease group",
           jobs_list,
           .example = "jobs list send mail --state retrying",
+          .completes = "GROUP|TOPIC TOPIC",
           .details =
                   "Without --state, it lists running, retrying, dead, ready and delayed jobs, in that order. If there may be more jobs, stderr names the --cursor of the next page.",
           .options = jobs_options },
@@ -686,19 +700,21 @@ const struct verb jobs_verbs[] = {
           .details = JOB_HELP " Other groups keep their own times.",
           .options = yes_options },
         { "dlq retry",
-          "GROUP TOPIC [JOB...]",
+          "[GROUP] TOPIC [JOB...]",
           "queue dead letters again, for this group only",
           dlq_retry,
           .example = "dlq retry billing orders 17",
+          .completes = "GROUP|TOPIC TOPIC",
           .details = JOB_HELP
           " Without a JOB or a filter, all dead letters are retried. Each gets a new offset, which no other reader receives." FILTER_HELP,
           .options = yes_options,
           .option_at = dlq_filter_option_at },
         { "dlq delete",
-          "GROUP TOPIC [JOB...]",
+          "[GROUP] TOPIC [JOB...]",
           "delete single dead letters, or those that match a filter",
           dlq_delete,
           .example = "dlq delete billing orders 17",
+          .completes = "GROUP|TOPIC TOPIC",
           .details = JOB_HELP FILTER_HELP,
           .options = yes_options,
           .option_at = dlq_filter_option_at },

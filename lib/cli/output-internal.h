@@ -32,7 +32,7 @@ static inline const struct cell *output_cell(const struct output *o, size_t row,
 }
 
 /* output-table.c: a table, or plain columns. */
-void output_write_table(const struct output *o, struct writer *w);
+void output_write_table(const struct output *o, size_t line_width, struct writer *w);
 void output_write_plain(const struct output *o, struct writer *w);
 /* output-json.c */
 void output_write_json(const struct output *o, struct writer *w);

@@ -16,6 +16,7 @@
 
 #include "base/alloc.h"
 #include "cli/output-internal.h"
+#include "cli/terminal.h"
 
 #define PRINT_BYTES ((size_t) 64 << 10)
 
@@ -187,7 +188,7 @@ void output_cut(struct output *o, size_t n_rows) {
         }
 }
 
-int output_write(const struct output *o, enum output_form form, struct writer *w) {
+int output_write_for(const struct output *o, enum output_form form, int fd, struct writer *w) {
         assert(o);
         assert(w);
 
@@ -196,14 +197,18 @@ int output_write(const struct output *o, enum output_form form, struct writer *w
         assert(o->n_cells % o->n_columns == 0); /* I1 */
 
         if (form == OUTPUT_AUTO)
-                form = w->fd >= 0 && isatty(w->fd) ? OUTPUT_TABLE : OUTPUT_PLAIN;
+                form = fd >= 0 && isatty(fd) ? OUTPUT_TABLE : OUTPUT_PLAIN;
         if (form == OUTPUT_JSON)
                 output_write_json(o, w);
         else if (form == OUTPUT_TABLE)
-                output_write_table(o, w);
+                output_write_table(o, terminal_width(fd), w);
         else
                 output_write_plain(o, w);
         return 0;
+}
+
+int output_write(const struct output *o, enum output_form form, struct writer *w) {
+        return output_write_for(o, form, w->fd, w);
 }
 
 int output_print(const struct output *o, enum output_form form, int fd) {

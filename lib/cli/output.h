@@ -95,3 +95,5 @@ void output_cut(struct output *o, size_t n_rows);
 int output_print(const struct output *o, enum output_form form, int fd);
 /* The same, but it is put to @w, with what else is there. Return: 0; -ENOMEM. */
 int output_write(const struct output *o, enum output_form form, struct writer *w);
+/* Like output_write(), for a writer in memory whose text will go to @fd. */
+int output_write_for(const struct output *o, enum output_form form, int fd, struct writer *w);

@@ -105,7 +105,29 @@ static void list_below(const struct program *p, const char *noun, char *dest, si
         }
 }
 
+/* Returns a verb with the second word @word that shares its line of the overview with @family, or NULL. */
+static const struct verb *
+find_related(const struct program *p, const char *family, const char *word) {
+        for (const struct verb_group *g = p->groups; g < p->groups + p->n_groups; g++) {
+                const struct verb *found = nullptr;
+                bool has_family = false;
+
+                for (size_t t = 0; t < ELEMENTSOF(g->tables); t++)
+                        for (const struct verb *v = g->tables[t]; v && v->name; v++) {
+                                const char *blank = strchr(v->name, ' ');
+
+                                has_family |= verb_is_in_family(v, family);
+                                if (blank && streq(blank + 1, word))
+                                        found = v;
+                        }
+                if (has_family && found)
+                        return found;
+        }
+        return nullptr;
+}
+
 static int not_found(const struct options *o, char **args, size_t n_args) {
+        const struct verb *related;
         char list[512];
 
         list_below(o->program, args[0], list, sizeof(list));
@@ -113,6 +135,14 @@ static int not_found(const struct options *o, char **args, size_t n_args) {
                 return options_error(o, "Unknown verb '%s'", args[0]);
         if (n_args == 1)
                 return options_error(o, "'%s' needs one of %s", args[0], list);
+        related = find_related(o->program, args[0], args[1]);
+        if (related)
+                return options_error(o,
+                                     "'%s' has no verb '%s'; use '%s' to %s",
+                                     args[0],
+                                     args[1],
+                                     related->name,
+                                     related->help);
         return options_error(o, "'%s' has no verb '%s'; use one of %s", args[0], args[1], list);
 }
 

@@ -89,7 +89,7 @@ DRMQ_HEADER___=u'
         drmq-send "$topic" 'a\n\033[2J\302\233b\tc\n' '\377\000z'
         work 'printf "$(cat)" >&2; exit 100'
         run_timeout drmqctl dlq show g "$topic" --table
-        [[ $output == *' EXIT '*' STDERR'*' 100 '*'a  [2J  b c'*' 100 '*'??z '* ]]
+        [[ $output == *' EXIT '*' STDERR'*' 100 '*' [2J  b c'*' 100 '*'??z '* ]]
         [ "$(dead stderr_base64)" = $'null\n/wB6' ]
 }
 
