@@ -131,3 +131,27 @@ def test_a_running_worker_logs_each_new_limit_once(
         queue._request("PATCH", "/consumer-groups/limited/settings", '{"concurrency":3}')
         until(lambda: "--concurrency=3, which an administrator" in caplog.text)
     assert caplog.text.count("All queues of group limited") == 2
+
+
+def test_the_end_of_an_attempt_is_recorded_with_its_reason(drmq_node: TemporaryNode) -> None:
+    app, started = drmq.App("ends"), list[str]()
+
+    @app.task(name="work", attempts=1, keep_result="1h")
+    def work(how: str) -> None:
+        if how == "wait":
+            started.append(how)
+            until(lambda: drmq.current_job().cancelled)
+        raise drmq.PermanentFailure(how) if how == "permanent" else ValueError(how)
+
+    app.task(name="patient", attempts=9)(lambda: None)
+    with app.worker(prefetch=0):
+        for how in "exhausted", "permanent":
+            with pytest.raises(drmq.JobFailed):
+                work.send(how).result(WAIT)
+        sent = work.send("wait")
+        until(lambda: started)
+        assert sent.cancel()
+        until(lambda: sent.info().state == "cancelled")
+    assert sent.info().attempts == 1
+    letters = app.queue("ends")._request("GET", "/consumer-groups/workers/topics/ends/dead-letters")["dead_letters"]
+    assert [letter["reason"] for letter in letters] == ["failed", "rejected"]

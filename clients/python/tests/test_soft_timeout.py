@@ -118,5 +118,5 @@ def test_the_attempts_of_a_plain_job_without_an_id(drmq_node: TemporaryNode) -> 
     with queue.worker(handler, attempts=3, backoff="1ms"):
         until(lambda: (info := sent.info()).state in ("done", "gone") and info.attempts_known)
     assert (info := sent.info()).attempts == 3 and info.worker and info.started_at and info.ended_at
-    other = drmq.Queue("plain", group="idle").job(sent.id).info()  # its history has no such run
-    assert (other.attempts, other.attempts_known) == (0, False)
+    other = drmq.Queue("plain", group="idle").job(sent.id).info()  # like the state, they are of the deciding group
+    assert (other.attempts, other.attempts_known) == (3, True)

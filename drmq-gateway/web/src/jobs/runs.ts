@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { listRuns, type RunQuery } from "./api";
+import { listRuns, type Run, type RunQuery } from "./api";
 import { fromEach } from "./queues";
 
 const REQUESTS_MAX = 20;

@@ -102,7 +102,7 @@ export function JobPage({ topic, name }: { topic: string; name: string }) {
             <Card title="Arguments">
               <Notice>{message.error}</Notice>
               {message.data && <MessageDetails key={`${message.data.topic} ${message.data.offset}`} preview={message.data} failure={undefined} isJob />}
-              {message.data === null && <GoneArguments topic={topic} state={state} />}
+              {message.data === null && <GoneArguments topic={topic} state={job.state} />}
             </Card>
             <Card title="Attempts" hint={history.data?.next_cursor ? `The newest ${runs.length}` : runs.length > 1 ? "Newest first" : undefined}>
               <Notice>{history.error}</Notice>
