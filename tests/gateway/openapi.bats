@@ -67,7 +67,7 @@ teardown_file() { stop_gateway && stop_drmqd; }
                  registerConsumer: {consumer_id: "c", topics: ["nulls"]}, heartbeatConsumer: {consumer_id: "c"},
                  leaveConsumerGroup: {consumer_id: "c"}, commitOffset: {offset: 0}, resetGroup: {to: 0}, createToken: {right: "read"},
                  addAcl: {principal: "User:nulls", resource: "topic", name: "nulls", operation: "read"},
-                 waitForResults: {jobs: ["0:0"]}, reportOutbox: {database: "d", secret: ("s" * 32)}} as $needed |
+                 waitForResults: {jobs: ["0:0"]}, waitForResults: {jobs: ["0:0"]}, reportOutbox: {database: "d", secret: ("s" * 32)}} as $needed |
                 .paths | to_entries[] | (.key | gsub("{partition}"; "0") | gsub("{group}"; "g") | gsub("{[a-z_]*}"; "nulls")) as $path |
                 .value | del(.parameters, .patch) | to_entries[] |
                 (.value.requestBody.content["application/json"].schema // empty | nulls // empty) as $nulls |
