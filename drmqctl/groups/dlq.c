@@ -139,6 +139,8 @@ static int find_group_names(drmq_client *c, const char *topic, struct group_name
         r = client_topic_describe(c, topic, add_group_name, ret, &info);
         if (r >= 0 && !ret->first[0])
                 r = client_declared_group(c, topic, ret->first, sizeof(ret->first));
+        if (r >= 0 && !ret->first[0])
+                r = client_guessed_group(c, topic, ret->first, sizeof(ret->first));
         return r >= 0 || (r == -ENOENT && n > 0)
                        ? 0
                        : connect_error(c, r, "Cannot find the group of %.249s", topic);

@@ -196,8 +196,8 @@ static void layout_init(struct layout *l, const struct output *o, size_t line_wi
                 l->columns[j].place = COLUMN_BELOW;
 }
 
-/* Continues a line that has @column characters, and breaks it between words if possible. Returns the width of the last line. */
-static size_t put_wrapped(struct writer *w, const char *s, size_t column, size_t line_width) {
+/* Continues a line that has @column characters, and breaks it between words if possible. */
+static void put_wrapped(struct writer *w, const char *s, size_t column, size_t line_width) {
         char line[4 * TEXT_WIDTH_MAX + sizeof(CUT_MARK)];
         const size_t n_kept = terminal_text_fit(s, TEXT_WIDTH_MAX);
         /* Combining characters take bytes, but no columns. */
@@ -216,7 +216,6 @@ static size_t put_wrapped(struct writer *w, const char *s, size_t column, size_t
                 put_blanks(w, 2 * INDENT);
         }
         writer_put_string(w, s);
-        return column + terminal_text_width(s);
 }
 
 /* @row: SIZE_MAX for the titles. */
@@ -235,7 +234,7 @@ static void put_row(struct writer *w, const struct layout *l, size_t row) {
                 const bool is_right = is_at_right(o->columns[j].kind);
 
                 if (n > width) { /* only in the first column */
-                        (void) put_wrapped(w, s, 0, l->line_width);
+                        put_wrapped(w, s, 0, l->line_width);
                         writer_put_byte(w, '\n');
                         n_blanks = width + strlen(GAP);
                         continue;
@@ -267,7 +266,8 @@ static void put_below(struct writer *w, const struct layout *l, size_t row) {
                 put_blanks(w, INDENT);
                 writer_put_string(w, label);
                 writer_put_string(w, ": ");
-                column = put_wrapped(w, s, column + n_label, l->line_width);
+                put_wrapped(w, s, column + n_label, l->line_width);
+                column += n_label + terminal_text_width(s);
         }
         if (column > 0)
                 writer_put_byte(w, '\n');
