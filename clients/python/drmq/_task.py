@@ -27,7 +27,7 @@ from ._base.values import (
 from ._batch import STARTER, Batch, OutboxBatch
 from ._jobs import event_loop
 from ._jobs.job import Policy, current, current_job
-from ._jobs.messages import Capturing, NewJob, TaskData, message_of
+from ._jobs.messages import Capturing, Encoded, NewJob, TaskData, message_of
 from ._jobs.signature import left_to_decorator, signature_of
 from ._models import InvalidValue, Parameters, Typed
 from ._outbox import alchemy, sending
@@ -174,7 +174,7 @@ class Task[**P, R]:
     def send_many[T](self: Callable[[T], object], items: Iterable[T]) -> list[SentTask[R]]:
         """Sends one job for each item, with few requests. `Queue.send_many` explains how to resume after an error."""
         task = cast(Task[..., R], self)
-        return task._send(list(task._each(items)))
+        return task._send([Encoded(encode(data)) for data in task._each(items)])
 
     def chain(self, /, *args: P.args, **kwargs: P.kwargs) -> None:
         """In a handler: sends the job atomically with the acknowledgement of the current one, or not at all."""
@@ -343,9 +343,7 @@ class Task[**P, R]:
         else:
             self.app._after_commit(functools.partial(function, *args))
 
-    def _rows(
-        self, jobs: list[dict[str, Any]], id: str | None = None
-    ) -> tuple[list[SentTask[R]], list[sending.Statement]]:
+    def _rows(self, jobs: Sequence[object], id: str | None = None) -> tuple[list[SentTask[R]], list[sending.Statement]]:
         if not self.app._outbox:
             raise ValueError("No worker would forward this job. Name the connection's database in App(outbox=...)")
         queue, options = self.app.queue(self.queue), self._send_options()
@@ -368,7 +366,7 @@ class Task[**P, R]:
             raise
         return {name: value for name, value in self._options.items() if name != "connection"} | {"headers": headers}
 
-    def _send(self, jobs: list[dict[str, Any]]) -> list[SentTask[R]]:
+    def _send(self, jobs: Sequence[object]) -> list[SentTask[R]]:
         if (connection := self._connection()) is not None:
             rows, statements = self._rows(jobs)
             commit = sending.insert(connection, self.queue, statements)

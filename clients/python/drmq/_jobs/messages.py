@@ -75,6 +75,12 @@ class TaskData(dict[str, Any]):
     """The data of a task's job, which the codec has checked."""
 
 
+class Encoded(NamedTuple):
+    """TaskData as JSON. The garbage collector would visit every list and dict of the jobs that wait to be sent."""
+
+    text: str
+
+
 def check_keys(value: object) -> None:
     """JSON would turn other keys into strings."""
     if isinstance(value, dict | frozendict):
@@ -90,8 +96,8 @@ def check_keys(value: object) -> None:
 def message_of(
     job: NewJob, needs_id: bool = False, group: str | None = None, trace: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
-    message: dict[str, Any] = {"value": encode(job.data)}
-    if type(job.data) is not TaskData and CONVERTED_KEY.search(message["value"]):
+    message: dict[str, Any] = {"value": job.data.text if type(job.data) is Encoded else encode(job.data)}
+    if type(job.data) not in (TaskData, Encoded) and CONVERTED_KEY.search(message["value"]):
         check_keys(job.data)
     if job.until_finished and (job.id is None or not needs_id):
         raise ValueError("until_finished needs an id, and cannot be used in chains and batches")
