@@ -1717,8 +1717,9 @@ int drmq_jobs_list(drmq_client *c,
 struct drmq_job_result {
         struct drmq_job_id id;
         const char *group; /* empty: groups that are not named, or that do not exist yet */
-        /* With is_done: "cancelled", "due", "retried", "deleted" or "already". Without: "running", "finished",
-         * "unaffected", "not-found", "not-dead", "moved", "unreadable", "no-partition", "id-in-use" or "limit". */
+        /* With is_done: "cancelled", "due", "retried", "deleted", "already", or "running" for a cancellation.
+         * Without: "running", "finished", "unaffected", "not-found", "not-dead", "moved", "unreadable",
+         * "no-partition", "id-in-use" or "limit". */
         const char *outcome;
         bool is_done;
         struct drmq_job_id new_id; /* with "retried" */

@@ -115,7 +115,7 @@ test("the attempts of a plain job without an id", () =>
       );
       const { attempts, worker, startedAt, endedAt } = await sent.info();
       assert.ok(attempts === 3 && worker && startedAt && endedAt);
-      const other = await new Queue("plain", { group: "idle" }).job(sent.id).info(); // its history has no such run
-      assert.deepEqual([other.attempts, other.attemptsKnown], [0, false]);
+      const other = await new Queue("plain", { group: "idle" }).job(sent.id).info(); // they are the deciding group's
+      assert.deepEqual([other.attempts, other.attemptsKnown], [3, true]);
     },
   ));
