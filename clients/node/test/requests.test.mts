@@ -98,7 +98,7 @@ describe("requests", { concurrency: 2 }, () => {
 
   it("uses the last attempt of a prefetched job only if it has started", async (t) => {
     const { url, close, tasks, bodies } = await recorder(t);
-    const [ran, vanished, go] = [[] as number[], Promise.withResolvers<number>(), Promise.withResolvers<void>()];
+    const [ran, vanished, go] = [[] as number[], Promise.withResolvers<number>(), Promise.withResolvers<undefined>()];
     const define = (app: App, mayVanish: boolean) => ({
       app,
       spare: app.task("spare", (n: number) => n),
@@ -122,7 +122,7 @@ describe("requests", { concurrency: 2 }, () => {
     }
     const stop = new AbortController();
     const lost = first.app.work({ lease: "3s", signal: stop.signal, log() {} }).catch(() => {});
-    t.after(() => (go.resolve(), lost));
+    t.after(() => (go.resolve(undefined), lost));
     const stuck = await vanished.promise;
     const unstarted = jobs.filter((_, n) => !ran.includes(n));
     stop.abort();

@@ -79,7 +79,7 @@ export class ResultWaits {
       const share = Math.max(SHARE_MIN, Math.ceil(this.#unserved / (POLLS_MAX - this.#polls.size)));
       void this.#poll(this.#take(Math.min(share, JOBS_MAX)));
     }
-    if (this.#unserved > 0) this.#patience ??= setTimeout(() => this.#makeRoom(), PATIENCE_MS);
+    if (this.#unserved > 0 && !this.#patience) this.#patience = setTimeout(() => this.#makeRoom(), PATIENCE_MS);
   }
 
   #take(count: number): Set<Waiter> {
