@@ -23,6 +23,7 @@ static void on_timer(struct io_timer *t, void *userdata) {
                            ? w->n_low + 1
                            : 0;
         if (w->n_low == LOW_SAMPLES) {
+                mem_release_kept();
                 (void) malloc_trim(0);
                 w->peak_bytes = used;
         }

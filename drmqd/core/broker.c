@@ -85,6 +85,8 @@
 
 /* With no more shards than this, a survey costs less than the timer that would defer it. */
 #define SURVEY_SHARDS_FEW 4u
+/* A routine event is surveyed within this time. Usually the commit that it leads to comes first. */
+#define SURVEY_DELAY_USEC (20 * USEC_PER_MSEC)
 /* Answers that a client does not take at a stop are given up after this. */
 #define GOODBYE_USEC (2 * USEC_PER_SEC)
 /* A disk that is full never takes what is in flight; what it has not taken by then was never
@@ -346,15 +348,26 @@ static bool broker_resume_conns(struct broker *b) {
         return has_resumed;
 }
 
-/* A survey checks every shard for background work and for changes to report. With many shards, the events
- * of one turn of the loop share a survey, unless the metadata or the role of a replica has changed. */
-static bool survey_is_due(struct broker *b) {
-        if (b->n_shards <= SURVEY_SHARDS_FEW || b->stage != BROKER_SERVING)
-                return true;
-        if (!b->must_survey && b->surveyed_index == broker_metadata_state(b)->index)
-                return !heap_node_is_linked(&b->survey_timer.node) &&
-                       io_timer_set(b->io, &b->survey_timer, 0) < 0;
+/* A survey checks every shard for background work and for changes to report. It is due at once if the metadata or
+ * the role of a replica has changed. Otherwise, the sends of a group commit share the survey of that commit. With
+ * many shards, all other events of one turn of the loop share a survey too. */
+static bool survey_is_due(struct broker *b, bool is_routine) {
+        const struct heap_node *timer = &b->survey_timer.node;
 
+        if (b->stage != BROKER_SERVING)
+                return true;
+        if (!b->must_survey && b->surveyed_index == broker_metadata_state(b)->index) {
+                if (is_routine)
+                        return !heap_node_is_linked(timer) &&
+                               io_timer_set(b->io,
+                                            &b->survey_timer,
+                                            io_now(b->io) + SURVEY_DELAY_USEC) < 0;
+                if (b->n_shards > SURVEY_SHARDS_FEW)
+                        return (!heap_node_is_linked(timer) || timer->priority > io_now(b->io)) &&
+                               io_timer_set(b->io, &b->survey_timer, 0) < 0;
+        }
+
+        io_timer_cancel(b->io, &b->survey_timer);
         b->must_survey = false;
         b->surveyed_index = broker_metadata_state(b)->index;
         return true;
@@ -386,20 +399,24 @@ static void schedule_background_work(struct broker *b) {
 }
 
 static void on_settle(struct broker *b) {
-        const bool surveys = survey_is_due(b);
+        const bool surveys = survey_is_due(b, b->is_routine);
+        const bool checks_node = surveys || !b->is_routine;
         struct conn *c;
 
+        b->is_routine = false;
         if (b->stage == BROKER_FAILED)
                 return; /* nothing is answered any more */
 
-        floor_settle(b->floor);
-        topics_settle(b);
-        mirror_reports_settle(b);
-        if (surveys)
-                watch_settle(b);
-        readiness_settle(b->readiness);
+        if (checks_node) {
+                floor_settle(b->floor);
+                topics_settle(b);
+                mirror_reports_settle(b);
+                if (surveys)
+                        watch_settle(b);
+                readiness_settle(b->readiness);
+                activities_settle(b->activities);
+        }
         history_settle(b);
-        activities_settle(b->activities);
         /* Before the answers go out: they are among them. */
         if (b->stage == BROKER_DRAINING && !b->has_handed_over && broker_hand_over(b))
                 broker_release_held(b);
@@ -409,9 +426,11 @@ static void on_settle(struct broker *b) {
                 fetch_resume(b);
                 job_calls_resume(b);
                 send_queues_settle(b);
-                snapshots_resume(b);
-                cluster_settle(b);
-                auth_settle(b);
+                if (checks_node) {
+                        snapshots_resume(b);
+                        cluster_settle(b);
+                        auth_settle(b);
+                }
                 ordered_settle(b->ordered);
                 classic_settle(b->classic);
                 for (size_t i = 0; i < b->n_shards; i++) {
@@ -424,7 +443,10 @@ static void on_settle(struct broker *b) {
                         result_waits_settle(b->shards[i]);
                         coordinator_settle(b->shards[i]->coordinator);
                 }
-                peering_settle(b);
+                if (checks_node)
+                        peering_settle(b);
+                else
+                        peers_settle(b->peers);
                 /* What was freed makes room: once more, as long as somebody has it. */
         } while (broker_resume_conns(b) || !list_is_empty(&b->dirty_conns));
         b->n_events++;
@@ -518,6 +540,13 @@ static void on_shard_event_done(void *userdata) {
         broker_settle(userdata);
 }
 
+static void on_shard_sent(void *userdata) {
+        struct broker *b = userdata;
+
+        b->is_routine = true;
+        broker_settle(b);
+}
+
 /* The first topic policy starts the cleaner of shard 0, which removes the segments that two checkpoints
  * cover. Without any policy, the size of the log has to start it. */
 static void start_metadata_cleaner(struct shard *s) {
@@ -537,6 +566,7 @@ static void on_shard_changed(void *userdata, struct shard *s, unsigned changes) 
         struct broker *b = userdata;
 
         b->must_survey = true;
+        b->rights_version++; /* the state may have been replaced */
         if (!shard_is_writable(s) && s->coordinator)
                 coordinator_on_leader(s->coordinator, /* is_leader= */ false);
         cluster_on_shard_changed(b, s, changes);
@@ -615,6 +645,7 @@ static const struct shard_events shard_events = {
         .on_tick = on_shard_tick,
         .on_fatal = on_shard_fatal,
         .on_event_done = on_shard_event_done,
+        .on_sent = on_shard_sent,
 };
 
 int broker_accept(struct broker *b, struct io_stream *s) {
@@ -780,6 +811,7 @@ static int broker_open_shard(struct broker *b,
                 b->shards + place,
                 (b->n_shards - place) * sizeof(b->shards[0]));
         b->shards[place] = s;
+        b->rights_version++;
         b->n_shards++;
         return 0;
 }
@@ -938,6 +970,7 @@ static void broker_apply(struct broker *b, const struct broker_config *config) {
         uint64_t request_bytes = config->request_budget_bytes;
         uint64_t fetch_bytes = config->fetch_budget_bytes;
 
+        b->rights_version++;
         b->auth->anonymous = (enum anonymous_access) config->anonymous;
         issuers_configure(b->auth->issuers, &config->oidc);
         b->idle_usec = config->idle_usec;
@@ -1169,6 +1202,7 @@ void broker_set_settings(struct broker *b, const struct broker_setting *settings
 
         b->settings = settings;
         b->n_settings = n;
+        b->rights_version++;
 }
 
 struct broker *broker_free(struct broker *b) {

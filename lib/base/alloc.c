@@ -3,13 +3,21 @@
 /*
  * Counts and, for tests, refuses what libc's allocator does.
  *
+ * A group commit frees the memory of hundreds of requests, and the next one needs the same sizes again. glibc's
+ * own cache keeps only seven blocks of a size, which a library cannot change. Each thread therefore keeps the small
+ * blocks that it frees, and the last medium one, such as a receive buffer.
+ *
  * I1: n_bytes_held is the sum of malloc_usable_size() of all that was handed out and not freed.
  * I2: a request that is to fail fails once: the countdown reaches 0 in one thread only.
+ * I3: a thread keeps at most KEPT_BYTES_MAX in small blocks. It frees them at that limit, and when it ends.
+ * I4: kept blocks have glibc's defenses: a link is stored mixed with its own address, and a mark reveals a
+ *     second mem_free(). Under a sanitizer or valgrind's memcheck, nothing is kept.
  */
 
 #include "base/alloc.h"
 
 #include <malloc.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -52,8 +60,120 @@ static void discount(size_t n_bytes) {
         assert(before >= n_bytes); /* I1 */
 }
 
+/* ---- Kept blocks ---- */
+
+/* The usable sizes of glibc's blocks are 24, 40, 56 and so on. */
+#define CLASS_OF(n_bytes) (((n_bytes) + 7) / 16)
+#define CLASS_BYTES(class) ((class) * 16 + 8)
+constexpr size_t SMALL_BYTES_MAX = CLASS_BYTES(64);
+constexpr size_t MEDIUM_BYTES_MAX = 80 << 10;
+constexpr size_t KEPT_BYTES_MAX = 1 << 20;
+constexpr uintptr_t KEPT_MARK = 0xd6e8feb86659fd93;
+
+struct block {
+        uintptr_t link, mark;
+};
+
+static thread_local struct kept {
+        struct block *small[CLASS_OF(SMALL_BYTES_MAX) + 1];
+        size_t room_bytes; /* I3; 0 until the thread has begun to keep blocks, and after its end */
+        void *medium;
+        size_t medium_bytes;
+        bool has_begun, is_keeping;
+} kept;
+
+static pthread_key_t kept_key;
+static bool may_keep;
+
+static uintptr_t mix(const struct block *b, uintptr_t link) {
+        return link ^ (uintptr_t) b >> 12; /* I4 */
+}
+
+static struct block *kept_pop(struct kept *k, size_t class) {
+        struct block *b = k->small[class];
+        const uintptr_t next = mix(b, b->link);
+
+        assert(b->mark == mix(b, KEPT_MARK) && next % 16 == 0); /* I4: a write after mem_free() */
+        k->small[class] = (struct block *) next; /* NOLINT(performance-no-int-to-ptr) */
+        k->room_bytes += CLASS_BYTES(class);
+        b->mark = 0;
+        return b;
+}
+
+static void kept_clear(struct kept *k) {
+        for (size_t class = 0; class < ELEMENTSOF(k->small); class++)
+                while (k->small[class])
+                        free(kept_pop(k, class));
+        free(TAKE_PTR(k->medium));
+        k->medium_bytes = 0;
+}
+
+static void kept_end(void *userdata) {
+        struct kept *k = userdata;
+
+        kept_clear(k);
+        k->room_bytes = 0;
+        k->is_keeping = false;
+}
+
+/* Tools that check memory replace the allocator by one that does not round sizes up (I4). */
+[[gnu::constructor]] static void kept_init(void) {
+        void *probe = malloc(1);
+
+        may_keep = probe && malloc_usable_size(probe) == CLASS_BYTES(1) &&
+                   pthread_key_create(&kept_key, kept_end) == 0;
+        free(probe);
+}
+
+/* A program may unload a module that has the static library. */
+[[gnu::destructor]] static void kept_done(void) {
+        if (may_keep)
+                (void) pthread_key_delete(kept_key);
+}
+
+/* Frees or keeps a block for which mem_free() has no place. */
+[[gnu::noinline]] static void release(struct kept *k, void *p, size_t n_bytes) {
+        if (!k->has_begun) {
+                k->has_begun = true;
+                k->is_keeping = may_keep && pthread_setspecific(kept_key, k) == 0;
+                k->room_bytes = k->is_keeping ? KEPT_BYTES_MAX : 0;
+        }
+        if (k->is_keeping && n_bytes > SMALL_BYTES_MAX && n_bytes <= MEDIUM_BYTES_MAX) {
+                void *const older = k->medium;
+
+                assert(p != older); /* I4 */
+                k->medium = p;
+                k->medium_bytes = n_bytes;
+                p = older;
+        } else if (k->is_keeping && k->room_bytes < SMALL_BYTES_MAX)
+                kept_clear(k); /* I3. Sizes that are no longer needed make room in this way. */
+        if (p)
+                free(p);
+}
+
+void mem_release_kept(void) {
+        kept_clear(&kept);
+}
+
+/* ---- Allocation ---- */
+
+[[gnu::noinline]] static void *allocate(struct kept *k, size_t n_bytes) {
+        if (must_fail())
+                return nullptr;
+        if (k->medium && k->medium_bytes >= n_bytes && k->medium_bytes - n_bytes < 32)
+                return count(TAKE_PTR(k->medium));
+        return count(malloc(MAX(n_bytes, (size_t) 1)));
+}
+
 void *mem_alloc(size_t n_bytes) {
-        return must_fail() ? NULL : count(malloc(MAX(n_bytes, (size_t) 1)));
+        const size_t class = CLASS_OF(MAX(n_bytes, CLASS_BYTES((size_t) 1)));
+        struct kept *k = &kept;
+
+        if (n_bytes > SMALL_BYTES_MAX || !k->small[class] ||
+            atomic_load_explicit(&fail_countdown, memory_order_relaxed) > 0)
+                return allocate(k, n_bytes);
+        atomic_fetch_add_explicit(&n_bytes_held, CLASS_BYTES(class), memory_order_relaxed);
+        return kept_pop(k, class);
 }
 
 void *mem_alloc0(size_t n_bytes) {
@@ -68,12 +188,15 @@ void *mem_alloc0(size_t n_bytes) {
 }
 
 void *mem_realloc(void *p, size_t n_bytes) {
-        size_t before = p ? malloc_usable_size(p) : 0;
+        size_t before;
         void *moved;
 
+        if (!p)
+                return mem_alloc(n_bytes);
         if (must_fail())
                 return NULL;
 
+        before = malloc_usable_size(p);
         moved = realloc(p, MAX(n_bytes, (size_t) 1));
         if (!moved)
                 return NULL;
@@ -83,13 +206,21 @@ void *mem_realloc(void *p, size_t n_bytes) {
         return moved;
 }
 
-void *mem_free(void *p) {
-        if (!p)
-                return NULL;
+void mem_free_block(void *p) {
+        const size_t n_bytes = malloc_usable_size(p), class = n_bytes / 16;
+        struct kept *k = &kept;
+        struct block *b = p;
 
-        discount(malloc_usable_size(p));
-        free(p);
-        return NULL;
+        discount(n_bytes);
+        if (n_bytes > SMALL_BYTES_MAX || n_bytes > k->room_bytes || n_bytes != CLASS_BYTES(class)) {
+                release(k, p, n_bytes);
+                return;
+        }
+        assert(b->mark != mix(b, KEPT_MARK)); /* I4 */
+        b->mark = mix(b, KEPT_MARK);
+        b->link = mix(b, (uintptr_t) k->small[class]);
+        k->small[class] = b;
+        k->room_bytes -= n_bytes;
 }
 
 char *mem_strdup(const char *s) {

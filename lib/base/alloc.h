@@ -16,8 +16,16 @@ void *mem_alloc(size_t n_bytes);
 void *mem_alloc0(size_t n_bytes);
 /* As realloc(): takes @p on success; after NULL it is still the caller's. */
 void *mem_realloc(void *p, size_t n_bytes);
+/* The part of mem_free() for a pointer that is not NULL. */
+void mem_free_block(void *p);
 /* Takes NULL. Returns NULL, so that `p = mem_free(p)` forgets it. */
-void *mem_free(void *p);
+static inline void *mem_free(void *p) {
+        if (p)
+                mem_free_block(p);
+        return NULL;
+}
+/* Returns the blocks that this thread keeps for reuse to libc. */
+void mem_release_kept(void);
 
 /* Return new copies, or NULL: of a string, of its first @n bytes at most (a NUL is added), of
  * @n_bytes bytes. */

@@ -37,30 +37,3 @@ int budget_charge(struct budget *b, size_t n_bytes) {
         budget_charge_forced(b, n_bytes);
         return 0;
 }
-
-void budget_charge_forced(struct budget *b, size_t n_bytes) {
-        assert(b);
-        assert(n_bytes <= SIZE_MAX - b->used_bytes);
-
-        b->used_bytes += n_bytes;
-        b->peak_bytes = MAX(b->peak_bytes, b->used_bytes);
-}
-
-void budget_release(struct budget *b, size_t n_bytes) {
-        assert(b);
-        assert(n_bytes <= b->used_bytes); /* I1 */
-
-        b->used_bytes -= n_bytes;
-}
-
-bool budget_is_full(const struct budget *b) {
-        assert(b);
-
-        return b->used_bytes >= b->limit_bytes;
-}
-
-bool budget_is_low(const struct budget *b) {
-        assert(b);
-
-        return b->used_bytes <= b->low_bytes;
-}

@@ -25,10 +25,29 @@ void budget_set_limit(struct budget *b, size_t limit_bytes, size_t low_bytes);
  * charge is always let in when nothing is used, so that no request can be too large for ever. */
 int budget_charge(struct budget *b, size_t n_bytes);
 /* Charges without asking: for what is already there. */
-void budget_charge_forced(struct budget *b, size_t n_bytes);
+static inline void budget_charge_forced(struct budget *b, size_t n_bytes) {
+        assert(b);
+        assert(n_bytes <= SIZE_MAX - b->used_bytes);
+
+        b->used_bytes += n_bytes;
+        b->peak_bytes = MAX(b->peak_bytes, b->used_bytes);
+}
 /* Gives back what was charged. */
-void budget_release(struct budget *b, size_t n_bytes);
+static inline void budget_release(struct budget *b, size_t n_bytes) {
+        assert(b);
+        assert(n_bytes <= b->used_bytes); /* I1 */
+
+        b->used_bytes -= n_bytes;
+}
 /* Whether the limit is reached: stop taking in. */
-bool budget_is_full(const struct budget *b);
+static inline bool budget_is_full(const struct budget *b) {
+        assert(b);
+
+        return b->used_bytes >= b->limit_bytes;
+}
 /* Whether a stopped owner may go on: at or below the low mark. */
-bool budget_is_low(const struct budget *b);
+static inline bool budget_is_low(const struct budget *b) {
+        assert(b);
+
+        return b->used_bytes <= b->low_bytes;
+}

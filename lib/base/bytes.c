@@ -21,51 +21,6 @@ bool bytes_are_zero(const void *p, size_t n) {
         return n == 0 || (b[0] == 0 && memcmp(b, b + 1, n - 1) == 0);
 }
 
-void byte_reader_init(struct byte_reader *r, const void *p, size_t n) {
-        static const uint8_t nothing[1];
-
-        assert(r);
-        assert(p || n == 0);
-
-        *r = (struct byte_reader){ .p = p ?: nothing };
-        r->end = r->p + n;
-}
-
-size_t byte_reader_left(const struct byte_reader *r) {
-        assert(r);
-
-        return r->failed ? 0 : (size_t) (r->end - r->p);
-}
-
-int byte_reader_result(const struct byte_reader *r) {
-        assert(r);
-
-        return !r->failed ? 0 : r->no_memory ? -ENOMEM : -EBADMSG;
-}
-
-const uint8_t *byte_reader_take(struct byte_reader *r, size_t n) {
-        const uint8_t *p;
-
-        assert(r);
-
-        if (r->failed)
-                return NULL;
-        if (n > (size_t) (r->end - r->p)) {
-                r->failed = true;
-                return NULL;
-        }
-
-        p = r->p;
-        r->p += n;
-        return p;
-}
-
-uint8_t byte_reader_u8(struct byte_reader *r) {
-        const uint8_t *p = byte_reader_take(r, 1);
-
-        return p ? *p : 0;
-}
-
 uint16_t byte_reader_le16(struct byte_reader *r) {
         const uint8_t *p = byte_reader_take(r, sizeof(uint16_t));
 
@@ -153,12 +108,6 @@ char *byte_reader_string(struct byte_reader *r, size_t max) {
         return NULL;
 }
 
-void byte_writer_init(struct byte_writer *w, size_t limit) {
-        assert(w);
-
-        *w = (struct byte_writer){ .limit = limit };
-}
-
 void byte_writer_done(struct byte_writer *w) {
         assert(w);
 
@@ -172,7 +121,7 @@ int byte_writer_result(const struct byte_writer *w) {
         return !w->failed ? 0 : w->no_memory ? -ENOMEM : -EMSGSIZE;
 }
 
-uint8_t *byte_writer_put(struct byte_writer *w, size_t n) {
+uint8_t *byte_writer_grow(struct byte_writer *w, size_t n) {
         uint8_t *p;
         size_t end;
 

@@ -58,18 +58,51 @@ struct byte_reader {
 };
 
 /* Borrows @n bytes at @p for as long as @r is used; @p may be NULL where @n is 0. */
-void byte_reader_init(struct byte_reader *r, const void *p, size_t n);
+static inline void byte_reader_init(struct byte_reader *r, const void *p, size_t n) {
+        assert(r);
+        assert(p || n == 0);
+
+        *r = (struct byte_reader) { .p = p ?: (const void *) "" };
+        r->end = r->p + n;
+}
 /* Bytes not yet read; 0 once .failed. */
-size_t byte_reader_left(const struct byte_reader *r);
+static inline size_t byte_reader_left(const struct byte_reader *r) {
+        assert(r);
+
+        return r->failed ? 0 : (size_t) (r->end - r->p);
+}
 /* Return: 0; -EBADMSG the bytes ended too early or are not of that form; -ENOMEM,
  * byte_reader_string() only: try again, the bytes may be good. Bytes left over are the caller's to
  * judge. */
-int byte_reader_result(const struct byte_reader *r);
+static inline int byte_reader_result(const struct byte_reader *r) {
+        assert(r);
+
+        return !r->failed ? 0 : r->no_memory ? -ENOMEM : -EBADMSG;
+}
 
 /* Borrows @n bytes in place and moves past them; NULL and .failed when there are fewer. Not NULL
  * for n == 0. */
-const uint8_t *byte_reader_take(struct byte_reader *r, size_t n);
-uint8_t byte_reader_u8(struct byte_reader *r);
+static inline const uint8_t *byte_reader_take(struct byte_reader *r, size_t n) {
+        const uint8_t *p;
+
+        assert(r);
+
+        if (r->failed)
+                return NULL;
+        if (n > (size_t) (r->end - r->p)) {
+                r->failed = true;
+                return NULL;
+        }
+
+        p = r->p;
+        r->p += n;
+        return p;
+}
+static inline uint8_t byte_reader_u8(struct byte_reader *r) {
+        const uint8_t *p = byte_reader_take(r, 1);
+
+        return p ? *p : 0;
+}
 uint16_t byte_reader_le16(struct byte_reader *r);
 uint32_t byte_reader_le32(struct byte_reader *r);
 uint64_t byte_reader_le64(struct byte_reader *r);
@@ -94,15 +127,29 @@ struct byte_writer {
         bool no_memory;
 };
 
-void byte_writer_init(struct byte_writer *w, size_t limit);
+static inline void byte_writer_init(struct byte_writer *w, size_t limit) {
+        assert(w);
+
+        *w = (struct byte_writer) { .limit = limit };
+}
 /* Frees what was written; @w is empty and usable again, with the same limit. */
 void byte_writer_done(struct byte_writer *w);
 /* Return: 0; -EMSGSIZE over the limit; -ENOMEM. */
 int byte_writer_result(const struct byte_writer *w);
 
+/* The slow case of byte_writer_put(). */
+uint8_t *byte_writer_grow(struct byte_writer *w, size_t n);
 /* Room for @n bytes that the caller fills at once (the next call may move it); NULL and .failed
  * when there is none. */
-uint8_t *byte_writer_put(struct byte_writer *w, size_t n);
+static inline uint8_t *byte_writer_put(struct byte_writer *w, size_t n) {
+        const size_t at = w->size;
+
+        if (w->failed || at >= w->n_allocated || n > w->n_allocated - at ||
+            (w->limit > 0 && at + n > w->limit))
+                return byte_writer_grow(w, n);
+        w->size = at + n;
+        return w->data + at;
+}
 void byte_writer_bytes(struct byte_writer *w, const void *p, size_t n);
 void byte_writer_u8(struct byte_writer *w, uint8_t v);
 void byte_writer_le16(struct byte_writer *w, uint16_t v);

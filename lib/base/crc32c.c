@@ -172,13 +172,10 @@ static _vector_ uint32_t one_block(uint32_t crc, const uint8_t *p) {
                                                  carryless_product((uint32_t) c2, past_block[2])));
 }
 
-_hardware_ uint32_t crc32c_hardware(uint32_t crc, const void *p, size_t n) {
-        const uint8_t *bytes = p;
-        uint32_t c = ~crc;
-        uint64_t wide;
-
-        assert(p || n == 0);
-
+/* Takes the register, and returns the checksum. It is separate, so that short input needs no stack frame. */
+static __attribute__((noinline)) _hardware_ uint32_t crc32c_long(uint32_t c,
+                                                                 const uint8_t *bytes,
+                                                                 size_t n) {
         if (n >= BLOCK_BYTES && __builtin_cpu_supports("avx2") &&
             __builtin_cpu_supports("vpclmulqdq"))
                 for (; n >= BLOCK_BYTES; n -= BLOCK_BYTES, bytes += BLOCK_BYTES)
@@ -187,6 +184,18 @@ _hardware_ uint32_t crc32c_hardware(uint32_t crc, const void *p, size_t n) {
                 c = three_stretches(c, bytes, LONG_BYTES, past_long, past_two_long);
         for (; n >= 3 * SHORT_BYTES; n -= 3 * SHORT_BYTES, bytes += 3 * SHORT_BYTES)
                 c = three_stretches(c, bytes, SHORT_BYTES, past_short, past_two_short);
+        return crc32c_hardware(~c, bytes, n);
+}
+
+_hardware_ uint32_t crc32c_hardware(uint32_t crc, const void *p, size_t n) {
+        const uint8_t *bytes = p;
+        uint32_t c = ~crc;
+        uint64_t wide;
+
+        assert(p || n == 0);
+
+        if (n >= 3 * SHORT_BYTES)
+                return crc32c_long(c, bytes, n);
 
         /* Headers are all of this, and more of them are checked than of anything else. */
         wide = c;

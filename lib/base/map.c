@@ -197,19 +197,9 @@ void map_remove(struct map *m, struct map_node *node) {
 }
 
 struct map_node *map_find(const struct map *m, const void *key) {
-        struct map_node *n;
-
         assert(m);
 
-        for (n = m->root; n;) {
-                int c = m->compare(key, n);
-
-                if (c == 0)
-                        break;
-                n = c < 0 ? n->left : n->right;
-        }
-
-        return n;
+        return map_find_with(m, key, m->compare);
 }
 
 struct map_node *map_find_ge(const struct map *m, const void *key) {

@@ -48,6 +48,16 @@ int map_insert(struct map *m,
 /* @node is in @m. */
 void map_remove(struct map *m, struct map_node *node);
 
+/* Like map_find(), for frequent lookups. @compare is the map's own function, which the compiler can then inline. */
+static inline __attribute__((always_inline)) struct map_node *
+map_find_with(const struct map *m, const void *key, map_compare_t compare) {
+        struct map_node *n = m->root;
+
+        for (int c; n && (c = compare(key, n)) != 0;)
+                n = c < 0 ? n->left : n->right;
+        return n;
+}
+
 /* All of these borrow, take O(log n) steps, and return NULL where there is none. */
 struct map_node *map_find(const struct map *m, const void *key);
 /* The first node whose key is not below @key. */
@@ -61,7 +71,7 @@ struct map_node *map_next(const struct map_node *node);
 struct map_node *map_prev(const struct map_node *node);
 
 /* -1, 0, 1: for comparing integers without overflow. */
-#define CMP(a, b) (((a) > (b)) - ((a) < (b)))
+#define CMP(a, b) ((a) == (b) ? 0 : (a) < (b) ? -1 : 1)
 
 /* The body may remove and free the node at hand, nothing else. */
 #define MAP_FOREACH(m, n)                                                                          \

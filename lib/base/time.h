@@ -16,9 +16,17 @@ typedef uint64_t usec_t;
 #define USEC_INFINITY UINT64_MAX
 
 /* a + b; USEC_INFINITY where that would overflow. */
-usec_t usec_add(usec_t a, usec_t b);
+static inline usec_t usec_add(usec_t a, usec_t b) {
+        usec_t sum;
+
+        return __builtin_add_overflow(a, b, &sum) ? USEC_INFINITY : sum;
+}
 /* a - b; 0 where b is later; USEC_INFINITY stays. */
-usec_t usec_sub(usec_t a, usec_t b);
+static inline usec_t usec_sub(usec_t a, usec_t b) {
+        if (a == USEC_INFINITY)
+                return USEC_INFINITY;
+        return a > b ? a - b : 0;
+}
 
 /* CLOCK_MONOTONIC and CLOCK_REALTIME. Not for code behind struct io, which asks io_now() and
  * io_wall_ms(). */

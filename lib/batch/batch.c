@@ -14,9 +14,10 @@
 #include "base/crc32c.h"
 #include "batch/plain.h"
 
-int batch_view_init(const void *p, size_t n, struct batch_view *ret) {
+int batch_view_init(const void *p, size_t n, struct batch_view *restrict ret) {
         const struct batch_header *h = p;
-        struct batch_view v;
+        int32_t last_offset_delta;
+        int64_t base_offset;
         uint32_t length;
 
         assert(p || n == 0);
@@ -34,14 +35,21 @@ int batch_view_init(const void *p, size_t n, struct batch_view *ret) {
             length > BATCH_BYTES_MAX - BATCH_LENGTH_FROM)
                 return -EBADMSG;
 
-        v = (struct batch_view){
+        /* So that the accessors need no checks of their own. */
+        base_offset = (int64_t) be64_get(h->base_offset);
+        last_offset_delta = (int32_t) be32_get(h->last_offset_delta);
+        if (base_offset < 0 || last_offset_delta < 0 ||
+            base_offset > INT64_MAX - 1 - last_offset_delta)
+                return -EBADMSG;
+
+        *ret = (struct batch_view){
                 .data = p,
                 .size = (size_t) length + BATCH_LENGTH_FROM,
-                .base_offset = (int64_t) be64_get(h->base_offset),
+                .base_offset = base_offset,
                 .leader_epoch = (int32_t) be32_get(h->leader_epoch),
                 .crc = be32_get(h->crc),
                 .attributes = be16_get(h->attributes),
-                .last_offset_delta = (int32_t) be32_get(h->last_offset_delta),
+                .last_offset_delta = last_offset_delta,
                 .base_timestamp_ms = (int64_t) be64_get(h->base_timestamp_ms),
                 .max_timestamp_ms = (int64_t) be64_get(h->max_timestamp_ms),
                 .producer_id = (int64_t) be64_get(h->producer_id),
@@ -49,14 +57,7 @@ int batch_view_init(const void *p, size_t n, struct batch_view *ret) {
                 .base_sequence = (int32_t) be32_get(h->base_sequence),
                 .n_records = (int32_t) be32_get(h->n_records),
         };
-
-        /* So that the accessors need no checks of their own. */
-        if (v.base_offset < 0 || v.last_offset_delta < 0 ||
-            v.base_offset > INT64_MAX - 1 - v.last_offset_delta)
-                return -EBADMSG;
-
-        *ret = v;
-        return v.size < n;
+        return ret->size < n;
 }
 
 int batch_verify(const struct batch_view *v) {

@@ -241,9 +241,10 @@ static bool transfer_on_separated(struct transfer *t) {
 
 static void transfer_end(struct transfer *t, int r, const struct frame *answer) {
         _cleanup_(message_freep) void *m = NULL;
-        char text[CALL_TEXT_MAX] = "";
         uint32_t code = DRMQ_ERROR_NONE;
+        char text[CALL_TEXT_MAX];
 
+        text[0] = '\0';
         if (r < 0) {
                 for (size_t i = 0; i < t->n; i++)
                         if (t->batches[i]) {
@@ -497,6 +498,11 @@ static void produce_header(const struct producer *p,
                            size_t *ret_n) {
         Drmq__Proto__ProduceRequest m = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
 
+        /* A message that has only default values is empty. */
+        *ret_n = 0;
+        if (p->config.acks == PRODUCER_ACKS_ALL && !p->config.is_atomic && !p->transaction.id &&
+            !p->has_settle)
+                return;
         m.acks = (Drmq__Proto__Acks) p->config.acks;
         m.atomic = p->config.is_atomic;
         if (p->transaction.id)
@@ -541,7 +547,7 @@ static int outlet_send_one(struct outlet *o) {
         int n, n_slices, r;
         size_t n_header;
 
-        n = outlet_gather(o);
+        n = list_is_empty(&o->ready) ? 0 : outlet_gather(o);
         if (n <= 0)
                 return n;
 

@@ -758,7 +758,7 @@ int session_send(struct session *s,
         q->end_pos = s->queued_pos;
         if (q->has_answer) {
                 if (!map_first(&s->requests)) {
-                        s->heard_usec = io_now(s->io); /* silence counts from here */
+                        s->heard_usec = q->sent_usec; /* silence counts from here */
                         if (!heap_node_is_linked(&s->timer.node))
                                 (void) io_timer_set(s->io,
                                                     &s->timer,

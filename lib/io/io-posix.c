@@ -585,6 +585,7 @@ unsigned io_base_fire_timers(struct io_base *b) {
 
                 heap_pop(&b->timers);
                 t = CONTAINER_OF(n, struct io_timer, node);
+                io_advance_clocks();
                 t->on_timer(t, t->userdata);
                 n_fired++;
         }

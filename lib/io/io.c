@@ -7,12 +7,46 @@
 
 #define PACED_BYTES (UINT64_C(256) << 10)
 
+/* See io_hold_clocks(). */
+static thread_local struct {
+        bool is_held;
+        const struct io *read_from; /* NULL: the times below are out of date */
+        usec_t usec;
+        int64_t wall_ms;
+} clocks;
+
+void io_hold_clocks(bool is_held) {
+        clocks.is_held = is_held;
+        io_advance_clocks();
+}
+
+void io_advance_clocks(void) {
+        clocks.read_from = nullptr;
+}
+
+/* Both are read together, because a change of their difference means that the wall clock was set. */
+[[gnu::noinline]] static void read_clocks(struct io *io) {
+        clocks.usec = io->ops->now(io);
+        clocks.wall_ms = io->ops->wall_ms(io);
+        clocks.read_from = io;
+}
+
 usec_t io_now(struct io *io) {
-        return io->ops->now(io);
+        if (clocks.read_from != io) {
+                if (!clocks.is_held)
+                        return io->ops->now(io);
+                read_clocks(io);
+        }
+        return clocks.usec;
 }
 
 int64_t io_wall_ms(struct io *io) {
-        return io->ops->wall_ms(io);
+        if (clocks.read_from != io) {
+                if (!clocks.is_held)
+                        return io->ops->wall_ms(io);
+                read_clocks(io);
+        }
+        return clocks.wall_ms;
 }
 
 usec_t io_cpu_usec(struct io *io) {
@@ -110,6 +144,7 @@ int io_pwrite(struct io_file *f, const void *p, size_t n, uint64_t pos) {
 }
 
 int io_fdatasync(struct io_file *f) {
+        io_advance_clocks();
         return f->io->ops->fdatasync(f);
 }
 
@@ -189,6 +224,7 @@ char **io_names_free(char **names, size_t n) {
 }
 
 int io_sync_dir(struct io *io, const char *path) {
+        io_advance_clocks();
         return io->ops->sync_dir(io, path);
 }
 
@@ -233,6 +269,7 @@ void io_cancel(struct io *io, struct io_job *job) {
         if (io_job_is_pending(job)) {
                 __atomic_store_n(&job->is_cancelled, true, __ATOMIC_RELAXED);
                 io->ops->cancel(io, job);
+                io_advance_clocks();
         }
         job->io = NULL;
 }
@@ -240,8 +277,12 @@ void io_cancel(struct io *io, struct io_job *job) {
 static _Thread_local const struct io_job *running_job;
 
 void io_job_run(struct io_job *job) {
+        const bool was_held = clocks.is_held;
+
         running_job = job;
+        io_hold_clocks(false);
         job->result = job->run(job);
+        io_hold_clocks(was_held);
         running_job = NULL;
 }
 
@@ -272,6 +313,7 @@ int io_connect(struct io *io,
 }
 
 ssize_t io_stream_read(struct io_stream *s, void *p, size_t n) {
+        io_advance_clocks();
         return s->io->ops->read(s, p, n);
 }
 
@@ -322,5 +364,6 @@ void io_job_complete(struct io_job *job) {
         assert(io_job_is_pending(job));
 
         job->io = NULL;
+        io_advance_clocks();
         job->done(job, job->result);
 }

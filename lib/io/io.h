@@ -363,6 +363,12 @@ void io_stream_recall(struct io_stream *s);
  * read may be lost to it. */
 struct io_stream *io_stream_close(struct io_stream *s);
 
+/* For implementations: while the clocks of a thread are held, io_now() and io_wall_ms() read them once for each
+ * event, as in the simulator. They also advance with each read from a stream, so no input seems older than it is,
+ * and with each sync. Jobs always see the current time. */
+void io_hold_clocks(bool is_held);
+/* For implementations: an event begins. */
+void io_advance_clocks(void);
 /* For implementations: calls run() and stores the result. */
 void io_job_run(struct io_job *job);
 /* For implementations: a completion hands the job back (it may be submitted again from done()). */

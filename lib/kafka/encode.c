@@ -29,9 +29,18 @@ static void
 encode_struct(struct encoder *e, const struct kafka_schema *schema, const uint8_t *from);
 
 static void write_integer(struct encoder *e, int64_t x, size_t n_bytes) {
-        const be64_t be = be64_of((uint64_t) x);
+        uint8_t *p = byte_writer_put(&e->out, n_bytes);
 
-        byte_writer_bytes(&e->out, be.b + sizeof(be.b) - n_bytes, n_bytes);
+        if (!p)
+                return;
+        if (n_bytes == 8)
+                be64_store(p, (uint64_t) x);
+        else if (n_bytes == 4)
+                be32_store(p, (uint32_t) x);
+        else if (n_bytes == 2)
+                be16_store(p, (uint16_t) x);
+        else
+                *p = (uint8_t) x;
 }
 
 static void write_length(struct encoder *e, size_t n, bool is_null, size_t n_bytes) {
@@ -53,11 +62,13 @@ write_bytes(struct encoder *e, const void *p, size_t n, bool is_nullable, size_t
 static void write_string(struct encoder *e, const char *s, bool is_nullable) {
         size_t n = s ? strlen(s) : 0;
 
-        for (const char *p = s; p && (p = strstr(p, KAFKA_NUL)); p += 2)
-                n--;
-        write_length(e, n, !s && is_nullable, 2);
-        if (n == 0)
+        if (n == 0 || !memchr(s, KAFKA_NUL[0], n)) {
+                write_bytes(e, s, n, is_nullable, 2);
                 return;
+        }
+        for (const char *p = s; (p = strstr(p, KAFKA_NUL)); p += 2)
+                n--;
+        write_length(e, n, /* is_null= */ false, 2);
         for (const char *p; (p = strstr(s, KAFKA_NUL)); s = p + 2) {
                 byte_writer_bytes(&e->out, s, (size_t) (p - s));
                 byte_writer_u8(&e->out, 0);

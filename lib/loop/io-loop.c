@@ -140,6 +140,7 @@ static void on_wake(struct loop_source *source, _unused_ uint32_t events) {
 
 static void run_late(struct io_loop *l) {
         l->is_late_armed = false;
+        io_advance_clocks();
         stream_threads_wake(l); /* a log write on the loop blocks */
         log_writer_run(l->log_writer);
         stream_tell_broken(l);
@@ -153,6 +154,7 @@ static void handle(struct io_loop *l, struct loop_source *source, uint32_t event
 
         if (l->is_late_armed)
                 source->round = l->late_round;
+        io_advance_clocks();
         source->on_ready(source, events);
         if (is_repeated && !l->is_exiting)
                 run_late(l); /* I1 */
@@ -209,13 +211,14 @@ bool io_loop_has_more(const struct io_loop *l) {
 }
 
 int io_loop_serve(struct io_loop *l) {
-        while (!l->is_exiting) {
-                const int r = io_loop_run(l, USEC_INFINITY);
+        int r = 0;
 
-                if (r < 0)
-                        return r;
-        }
-        return l->exit_status;
+        /* A client's loop is different: its callbacks run the program's code, which can take any time. */
+        io_hold_clocks(true);
+        while (!l->is_exiting && r >= 0)
+                r = io_loop_run(l, USEC_INFINITY);
+        io_hold_clocks(false);
+        return r < 0 ? r : l->exit_status;
 }
 
 void io_loop_exit(struct io_loop *l, int status) {

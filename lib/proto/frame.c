@@ -117,17 +117,6 @@ void frame_reader_done(struct frame_reader *r) {
         r->begin = r->end = 0;
 }
 
-size_t frame_reader_wanted_bytes(const struct frame_reader *r) {
-        if (r->plain_bytes > 0 || r->end - r->begin < sizeof(le32_t))
-                return 0;
-        return r->length_of ? r->length_of(r->buf->data + r->begin)
-                            : le32_load(r->buf->data + r->begin);
-}
-
-size_t frame_reader_held_bytes(const struct frame_reader *r) {
-        return r->buf ? r->buf->capacity : 0;
-}
-
 void frame_reader_trim(struct frame_reader *r) {
         if (r->begin == r->end)
                 frame_reader_done(r);
@@ -240,14 +229,6 @@ int frame_reader_take(struct frame_reader *r, void *p, size_t n) {
         memcpy(p, r->buf->data + r->begin, n);
         frame_reader_skip(r, n);
         return 1;
-}
-
-const uint8_t *frame_reader_peek(const struct frame_reader *r, size_t *ret_n) {
-        assert(r);
-        assert(ret_n);
-
-        *ret_n = r->end - r->begin;
-        return r->buf ? r->buf->data + r->begin : NULL;
 }
 
 void frame_reader_skip(struct frame_reader *r, size_t n) {

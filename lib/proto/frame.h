@@ -120,7 +120,13 @@ void frame_reader_expect(struct frame_reader *r, size_t n);
 int frame_reader_take(struct frame_reader *r, void *p, size_t n);
 /* The plain bytes that are there, all that have arrived and nobody took; borrows until the next
  * call. */
-const uint8_t *frame_reader_peek(const struct frame_reader *r, size_t *ret_n);
+static inline const uint8_t *frame_reader_peek(const struct frame_reader *r, size_t *ret_n) {
+        assert(r);
+        assert(ret_n);
+
+        *ret_n = r->end - r->begin;
+        return r->buf ? r->buf->data + r->begin : NULL;
+}
 /* Drops @n of them from the front; @n is not more than there are. */
 void frame_reader_skip(struct frame_reader *r, size_t n);
 /* Drops up to @n unread bytes that follow the first @position ones. Returns how many it has dropped. */
@@ -137,9 +143,16 @@ void frame_reader_set_framing(struct frame_reader *r,
 int frame_reader_next_message(struct frame_reader *r, struct slice *ret);
 /* Memory of the buffer at hand: what the bytes that are not a whole frame yet hold, and what waits
  * for more. 0 after frame_reader_trim() of a reader without unread bytes. */
-size_t frame_reader_held_bytes(const struct frame_reader *r);
+static inline size_t frame_reader_held_bytes(const struct frame_reader *r) {
+        return r->buf ? r->buf->capacity : 0;
+}
 /* How long the frame that is arriving will be, 0 where that is not known yet: for budgets. */
-size_t frame_reader_wanted_bytes(const struct frame_reader *r);
+static inline size_t frame_reader_wanted_bytes(const struct frame_reader *r) {
+        if (r->plain_bytes > 0 || r->end - r->begin < sizeof(le32_t))
+                return 0;
+        return r->length_of ? r->length_of(r->buf->data + r->begin)
+                            : le32_load(r->buf->data + r->begin);
+}
 /* Gives an empty buffer back (an idle connection holds nothing); nothing happens where there are
  * unread bytes. */
 void frame_reader_trim(struct frame_reader *r);

@@ -122,6 +122,117 @@ static bool message_is_sound(const ProtobufCMessageDescriptor *d,
         return byte_reader_result(&r) == 0;
 }
 
+/* ---- Repeated messages ---- */
+
+/* Producers send the same header with each request, and all responses of a group commit are the same. protobuf-c visits
+ * every field of such a message several times, so each thread remembers the last one of a few types in both forms. That
+ * is possible only for a flat message, which points to no other memory. */
+struct memo {
+        const ProtobufCMessageDescriptor *descriptor;
+        bool is_unpacked; /* unpack() has filled it in, and not message_pack() */
+        uint8_t n_bytes, bytes[30];
+        uint64_t message[24];
+        uint64_t mask[24]; /* hides the padding between the fields, whose value is undefined */
+};
+
+static thread_local struct {
+        struct memo all[8];
+        unsigned next;
+} memos;
+
+static bool is_flat(const ProtobufCMessage *m) {
+        const ProtobufCMessageDescriptor *d = m->descriptor;
+
+        for (const ProtobufCFieldDescriptor *f = d->fields; f < d->fields + d->n_fields; f++) {
+                const void *member = (const uint8_t *) m + f->offset;
+                const ProtobufCBinaryData *bytes = member;
+                const void *const *pointer = member;
+
+                if (f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF)
+                        return false;
+                if (f->label == PROTOBUF_C_LABEL_REPEATED || f->type == PROTOBUF_C_TYPE_MESSAGE
+                            ? *pointer != nullptr
+                    : f->type == PROTOBUF_C_TYPE_STRING
+                            ? *pointer != f->default_value
+                            : f->type == PROTOBUF_C_TYPE_BYTES && bytes->data)
+                        return false;
+        }
+        return m->n_unknown_fields == 0 && !m->unknown_fields;
+}
+
+static struct memo *memo_find(const ProtobufCMessageDescriptor *d, bool is_unpacked) {
+        for (struct memo *m = memos.all; m < memos.all + ELEMENTSOF(memos.all); m++)
+                if (m->descriptor == d && m->is_unpacked == is_unpacked)
+                        return m;
+        return nullptr;
+}
+
+static const struct memo *memo_of(const ProtobufCMessage *message, bool is_unpacked) {
+        const struct memo *m = memo_find(message->descriptor, is_unpacked);
+        uint64_t difference = 0, word;
+
+        if (!m)
+                return nullptr;
+        for (size_t i = 0; i < m->descriptor->sizeof_message / sizeof(word); i++) {
+                memcpy(&word, (const uint8_t *) message + i * sizeof(word), sizeof(word));
+                difference |= (word ^ m->message[i]) & m->mask[i];
+        }
+        return difference == 0 ? m : nullptr;
+}
+
+static size_t member_bytes(const ProtobufCFieldDescriptor *f) {
+        switch (f->label == PROTOBUF_C_LABEL_REPEATED ? PROTOBUF_C_TYPE_MESSAGE : f->type) {
+        case PROTOBUF_C_TYPE_BYTES:
+                return sizeof(ProtobufCBinaryData);
+        case PROTOBUF_C_TYPE_STRING:
+        case PROTOBUF_C_TYPE_MESSAGE:
+                return sizeof(void *);
+        case PROTOBUF_C_TYPE_INT64:
+        case PROTOBUF_C_TYPE_SINT64:
+        case PROTOBUF_C_TYPE_UINT64:
+        case PROTOBUF_C_TYPE_FIXED64:
+        case PROTOBUF_C_TYPE_SFIXED64:
+        case PROTOBUF_C_TYPE_DOUBLE:
+                return sizeof(uint64_t);
+        default:
+                return sizeof(uint32_t);
+        }
+}
+
+/* Replaces the oldest memo. */
+static struct memo *memo_new(const ProtobufCMessageDescriptor *d, bool is_unpacked) {
+        struct memo *m = memos.all + memos.next++ % ELEMENTSOF(memos.all);
+        uint8_t *mask = (uint8_t *) m->mask;
+
+        *m = (struct memo){ .descriptor = d, .is_unpacked = is_unpacked };
+        memset(mask + offsetof(ProtobufCMessage, n_unknown_fields), 0xff, sizeof(unsigned));
+        for (const ProtobufCFieldDescriptor *f = d->fields; f < d->fields + d->n_fields; f++) {
+                memset(mask + f->offset, 0xff, member_bytes(f));
+                if (f->quantifier_offset != 0)
+                        memset(mask + f->quantifier_offset,
+                               0xff,
+                               f->label == PROTOBUF_C_LABEL_REPEATED ? sizeof(size_t)
+                                                                     : sizeof(protobuf_c_boolean));
+        }
+        return m;
+}
+
+static void
+memo_store(const ProtobufCMessage *message, bool is_unpacked, const uint8_t *bytes, size_t n) {
+        const ProtobufCMessageDescriptor *d = message->descriptor;
+        struct memo *m;
+
+        if (n > sizeof(m->bytes) || d->sizeof_message > sizeof(m->message) || !is_flat(message))
+                return;
+        m = memo_find(d, is_unpacked) ?: memo_new(d, is_unpacked);
+        m->n_bytes = (uint8_t) n;
+        if (n > 0)
+                memcpy(m->bytes, bytes, n);
+        memcpy(m->message, message, d->sizeof_message);
+}
+
+/* ---- Conversion ---- */
+
 static int unpack(const ProtobufCMessageDescriptor *descriptor,
                   struct slice header,
                   size_t fields_max,
@@ -133,11 +244,20 @@ static int unpack(const ProtobufCMessageDescriptor *descriptor,
                 .free = arena_free,
                 .allocator_data = &arena,
         };
+        const struct memo *memo = memo_find(descriptor, /* is_unpacked= */ true);
         ProtobufCMessage *m;
 
         assert(descriptor);
         assert(ret);
 
+        if (memo && memo->n_bytes == header.size &&
+            (header.size == 0 || memcmp(memo->bytes, header.data, header.size) == 0)) {
+                m = mem_dup(memo->message, descriptor->sizeof_message);
+                if (!m)
+                        return -ENOMEM;
+                *ret = m;
+                return 0;
+        }
         if (header.size > FRAME_HEADER_BYTES_MAX ||
             !message_is_sound(descriptor, header.data, header.size, /* depth= */ 0, &n_fields))
                 return -EBADMSG;
@@ -152,6 +272,7 @@ static int unpack(const ProtobufCMessageDescriptor *descriptor,
         if (!m)
                 return arena.no_memory ? -ENOMEM : -EBADMSG;
 
+        memo_store(m, /* is_unpacked= */ true, header.data, header.size);
         *ret = m;
         return 0;
 }
@@ -169,19 +290,22 @@ int message_unpack_request(const ProtobufCMessageDescriptor *descriptor,
 void *message_free(void *message) {
         ProtobufCAllocator allocator = { .alloc = arena_alloc, .free = arena_free };
 
-        if (message)
-                protobuf_c_message_free_unpacked(message, &allocator);
+        if (!message || memo_of(message, /* is_unpacked= */ true))
+                return mem_free(message);
+        protobuf_c_message_free_unpacked(message, &allocator);
         return NULL;
 }
 
 int message_pack(const void *message, struct byte_writer *w) {
+        const struct memo *memo;
         size_t n, n_packed;
         uint8_t *p;
 
         assert(message);
         assert(w);
 
-        n = protobuf_c_message_get_packed_size(message);
+        memo = memo_of(message, /* is_unpacked= */ false);
+        n = memo ? memo->n_bytes : protobuf_c_message_get_packed_size(message);
         if (n > FRAME_HEADER_BYTES_MAX)
                 return -EMSGSIZE;
         if (n == 0)
@@ -190,8 +314,13 @@ int message_pack(const void *message, struct byte_writer *w) {
         p = byte_writer_put(w, n);
         if (!p)
                 return byte_writer_result(w);
+        if (memo) {
+                memcpy(p, memo->bytes, n);
+                return 0;
+        }
 
         n_packed = protobuf_c_message_pack(message, p);
         assert(n_packed == n);
+        memo_store(message, /* is_unpacked= */ false, p, n);
         return 0;
 }

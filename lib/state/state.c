@@ -50,20 +50,20 @@ static int topic_compare(const void *key, const struct map_node *n) {
         return strcmp(key, CONTAINER_OF(n, struct topic, by_name)->name);
 }
 
-static int topic_partition_compare(const void *key, const struct map_node *n) {
+static inline int topic_partition_compare(const void *key, const struct map_node *n) {
         return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct topic_partition, by_id)->id);
 }
 
-static int partition_compare(const void *key, const struct map_node *n) {
+static inline int partition_compare(const void *key, const struct map_node *n) {
         return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct partition, by_id)->id);
 }
 
-static int producer_compare(const void *key, const struct map_node *n) {
+static inline int producer_compare(const void *key, const struct map_node *n) {
         const struct producer *p = CONTAINER_OF(n, struct producer, by_key);
         const struct partition_key *k = key;
-        int r = CMP(k->partition_id, p->partition_id);
 
-        return r != 0 ? r : CMP(k->producer_id, p->producer_id);
+        return k->partition_id != p->partition_id ? CMP(k->partition_id, p->partition_id)
+                                                  : CMP(k->producer_id, p->producer_id);
 }
 
 static int position_compare(const void *key, const struct map_node *n) {
@@ -1183,20 +1183,20 @@ void state_write_lost(const struct state *s, uint64_t id, uint64_t shard, struct
 }
 
 struct topic_partition *state_topic_partition(const struct state *s, uint64_t id) {
-        struct map_node *n = map_find(&s->topic_partitions, &id);
+        struct map_node *n = map_find_with(&s->topic_partitions, &id, topic_partition_compare);
 
         return n ? CONTAINER_OF(n, struct topic_partition, by_id) : NULL;
 }
 
 struct partition *state_partition(const struct state *s, uint64_t id) {
-        struct map_node *n = map_find(&s->partitions, &id);
+        struct map_node *n = map_find_with(&s->partitions, &id, partition_compare);
 
         return n ? CONTAINER_OF(n, struct partition, by_id) : NULL;
 }
 
 struct producer *state_producer(const struct state *s, uint64_t partition_id, int64_t producer_id) {
         struct partition_key key = { .partition_id = partition_id, .producer_id = producer_id };
-        struct map_node *n = map_find(&s->producers, &key);
+        struct map_node *n = map_find_with(&s->producers, &key, producer_compare);
 
         return n ? CONTAINER_OF(n, struct producer, by_key) : NULL;
 }

@@ -535,6 +535,7 @@ static void follow_settings(struct broker *b) {
                 return;
 
         b->n_setting_changes = n;
+        b->rights_version++;
         if (b->events->on_settings)
                 b->events->on_settings(b->userdata);
 }

@@ -64,6 +64,7 @@ static int derive_keys(struct auth *a, const struct broker_keys *keys) {
 int auth_set_keys(struct broker *b, const struct broker_keys *keys) {
         const int r = derive_keys(b->auth, keys);
 
+        b->rights_version++;
         LIST_FOREACH(&b->conns, c, struct conn, link)
                 if (auth_has_dropped_key(b, c->principal.node_key_id) ||
                     (keys->closes_certified_clients && c->stream && c->stream->certificate_name)) {
@@ -360,6 +361,8 @@ void auth_settle(struct broker *b) {
 
         if (a->serving_usec == 0 && b->stage == BROKER_SERVING)
                 a->serving_usec = io_now(b->io);
+        if (!a->is_current && b->stage == BROKER_SERVING && shard_is_alone(broker_metadata(b)))
+                a->is_current = shard_is_established(broker_metadata(b));
         if (a->is_reachable && b->stage == BROKER_SERVING)
                 warn_if_open(b);
         warn_of_review(b);

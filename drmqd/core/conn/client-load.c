@@ -24,7 +24,8 @@ static void advance(struct load_meter *m, usec_t now) {
 static void meter_add(struct load_meter *m, enum load_kind kind, uint64_t n, usec_t now) {
         if (m->first_usec == 0)
                 m->first_usec = m->period_usec = now;
-        advance(m, now);
+        if (now >= m->period_usec + PERIOD_USEC)
+                advance(m, now);
         m->current[kind] += n;
 }
 

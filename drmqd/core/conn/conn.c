@@ -75,7 +75,7 @@ static void conn_on_session_timer(struct io_timer *t, void *userdata) {
 static void conn_update_limits(struct conn *c) {
         struct io *io = c->broker->io;
 
-        if (c->is_closing || c->is_restricted != conn_grants(c).is_admitted)
+        if (c->is_closing || c->is_restricted != conn_current_grants(c)->is_admitted)
                 return;
 
         c->is_restricted = !c->is_restricted;
@@ -90,8 +90,11 @@ static void conn_update_limits(struct conn *c) {
 
 static void conn_update_quota(struct conn *c) {
         struct io *io = c->broker->io;
-        const int r = quota_attach(c);
+        int r;
 
+        if (c->principal.kind != PRINCIPAL_USER && !c->account && !c->is_over_quota)
+                return;
+        r = quota_attach(c);
         if (r == -ENOMEM ||
             (r < 0 && !c->is_over_quota &&
              io_timer_set(io, &c->login_timer, usec_add(io_now(io), LOGIN_USEC)) < 0))
@@ -112,10 +115,13 @@ void conn_set_client_name(struct conn *c, const char *name) {
 
 /* Return: as conn_protocol.next(). */
 static int conn_next(struct conn *c) {
+        size_t n;
+        const uint8_t *p = frame_reader_peek(&c->in, &n);
+
+        if (n == 0)
+                return 0;
         if (!c->protocol) {
                 const struct conn_protocol *const *protocol = c->broker->protocols;
-                size_t n;
-                const uint8_t *p = frame_reader_peek(&c->in, &n);
 
                 if (n < CONN_MAGIC_BYTES)
                         return 0;
@@ -242,7 +248,8 @@ static void conn_rest(struct conn *c) {
         b->held_bytes += held_bytes - c->held_bytes;
         c->held_bytes = held_bytes;
         if (c->is_greeted && held_bytes == 0) {
-                io_timer_cancel(b->io, &c->idle);
+                if (heap_node_is_linked(&c->idle.node))
+                        io_timer_cancel(b->io, &c->idle);
                 c->begun_usec = 0;
         }
 }
@@ -298,7 +305,8 @@ static void conn_read(struct conn *c) {
                         break;
         }
 
-        if (n_read > 0 && !c->is_closing && c->is_greeted)
+        /* If no part of a frame is left, conn_rest() cancels the timer. */
+        if (n_read > 0 && !c->is_closing && c->is_greeted && c->in.end > c->in.begin)
                 conn_watch_progress(c);
 }
 
@@ -370,10 +378,13 @@ static void conn_on_stream(struct io_stream *s, unsigned events, void *userdata)
 
         assert(s == c->stream);
 
+        c->broker->is_routine = c->is_greeted; /* until request_dispatch() knows better */
         if (events & IO_STREAM_WRITABLE)
                 c->is_blocked = false;
         if (events & IO_STREAM_READABLE)
                 conn_read(c);
+        if (c->is_closing)
+                c->broker->is_routine = false;
         conn_touch(c);
         broker_settle(c->broker);
 }

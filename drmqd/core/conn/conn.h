@@ -141,6 +141,7 @@ struct conn {
         struct list seats; /* members of groups that are connected by it (coordinator.h) */
 
         struct principal principal;
+        struct kept_grants kept_grants;
         struct login_state *login; /* front/login.c; mem_free() */
         char *groups;              /* of an outside user: see issuer.h; mem_free() */
         bool is_verifying;         /* front/login-outside.c is working on a token */

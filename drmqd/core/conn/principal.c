@@ -61,6 +61,7 @@ static uint64_t text_stamp(const char *text) {
 }
 
 int conn_set_groups(struct conn *c, const char *groups) {
+        c->principal.has_grants = false;
         if (!streq(groups, c->groups ?: "")) {
                 char *copy = groups[0] ? mem_strdup(groups) : NULL;
 
@@ -161,11 +162,12 @@ void conn_end_with_token(struct conn *c) {
 void conn_end_session(struct conn *c) {
         io_timer_cancel(c->broker->io, &c->session_timer);
         c->groups = mem_free(c->groups);
-        c->has_expired = false;
+        c->has_expired = c->principal.has_grants = false;
 }
 
 void principal_expect_password(struct principal *p, const struct access_user *next) {
         p->next_password_stamp = password_stamp(next);
+        p->has_grants = false;
 }
 
 void conn_init_principal(struct conn *c) {
@@ -460,7 +462,7 @@ static void name_after_subject(struct principal *p, const char *subject) {
         (void) key_format_hex(p->name + n + 1, hash);
 }
 
-struct grants conn_grants(struct conn *c) {
+static struct grants compute_grants(struct conn *c) {
         const struct access *state = auth_state(c->broker);
         struct grants g = grants_without_acls(c);
         struct principal *p = &c->principal;
@@ -488,6 +490,65 @@ struct grants conn_grants(struct conn *c) {
         if (p->kind != PRINCIPAL_METRICS)
                 grants_add_acls(&g, broker_metadata_state(c->broker), client);
         return g;
+}
+
+/* A trial runs on a copy of the metadata. The identity of a transport is final only when its first bytes have
+ * arrived, and a guest has no transport of its own. */
+static bool may_keep_grants(const struct conn *c) {
+        return !c->broker->trial && c->broker->stage != BROKER_STARTING && c->protocol &&
+               !c->protocol->is_guest;
+}
+
+[[gnu::noinline]] static void renew_grants(struct conn *c) {
+        struct kept_grants *k = &c->kept_grants;
+        const struct access_token *t;
+
+        k->grants = compute_grants(c);
+        k->metadata = broker_metadata_state(c->broker);
+        k->index = k->metadata->index;
+        k->version = c->broker->rights_version;
+        k->expires_ms = c->principal.key_expires_ms;
+        t = c->principal.token_id != 0
+                    ? access_find_token(&k->metadata->access, c->principal.token_id)
+                    : nullptr;
+        if (t && t->expires_ms != 0)
+                k->expires_ms = MIN(k->expires_ms ?: INT64_MAX, t->expires_ms);
+        c->principal.has_grants = k->grants.is_admitted && may_keep_grants(c);
+}
+
+#ifdef DRMQ_PLANTED_BUGS
+/* The simulator finds an input of the grants that has changed without a new version. */
+static void verify_grants(struct conn *c) {
+        const struct grants *kept = &c->kept_grants.grants, g = compute_grants(c);
+
+        assert(kept->is_admitted == g.is_admitted && kept->role == g.role &&
+               kept->rights == g.rights && kept->role_rights == g.role_rights &&
+               kept->user == g.user && kept->limit == g.limit && kept->acls == g.acls &&
+               kept->is_joining == g.is_joining && kept->metadata == g.metadata &&
+               kept->client.user == g.client.user && kept->client.groups == g.client.groups &&
+               kept->client.forwarded == g.client.forwarded &&
+               kept->client.has_unknown_groups == g.client.has_unknown_groups);
+}
+#else
+static void verify_grants(struct conn *) {}
+#endif
+
+const struct grants *conn_current_grants(struct conn *c) {
+        const struct kept_grants *k = &c->kept_grants;
+        const struct broker *b = c->broker;
+        const struct state *metadata = broker_metadata_state(b);
+
+        if (c->principal.has_grants && k->version == b->rights_version && k->metadata == metadata &&
+            k->index == metadata->index &&
+            (k->expires_ms == 0 || io_wall_ms(b->io) < k->expires_ms)) /* I1 */
+                verify_grants(c);
+        else
+                renew_grants(c);
+        return &k->grants;
+}
+
+struct grants conn_grants(struct conn *c) {
+        return *conn_current_grants(c);
 }
 
 bool conn_has_lost_rights(struct conn *c) {
@@ -779,9 +840,7 @@ bool grants_write_any_topic(const struct grants *g) {
 }
 
 bool conn_may(struct conn *c, unsigned rights, enum access_resource resource, const char *name) {
-        const struct grants g = conn_grants(c);
-
-        return (grants_rights(&g, resource, name) & rights) == rights;
+        return (grants_rights(conn_current_grants(c), resource, name) & rights) == rights;
 }
 
 bool conn_may_list_transaction(struct conn *c, const char *id) {

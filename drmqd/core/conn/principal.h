@@ -9,7 +9,9 @@
  * front/permit.h checks every struct request with these functions. A protocol calls them itself only for
  * what it reads directly from the state, or to reject a part of a request instead of all of it.
  *
- *  I1  Rights are looked up for each request, so a change takes effect as soon as it is applied.
+ *  I1  A change of rights takes effect as soon as it is applied. A connection keeps its grants only until shard 0
+ *      applies an entry, its login changes or expires, or broker.rights_version rises. Code that changes any
+ *      other input of the grants, such as a setting or a key, must raise that version.
  *  I2  A connection whose user is removed, loses a right or has its token revoked is closed. That also
  *      ends its long polls and its group memberships. So is one that logged in with a password that has
  *      changed, unless it made the change itself. If an ACL takes reading away, or a renewed token
@@ -39,6 +41,7 @@ enum principal_kind {
 struct principal {
         enum principal_kind kind;
         bool has_logged_in; /* the transport's identity no longer counts */
+        bool has_grants;    /* conn.kept_grants belongs to this identity */
         const char *method; /* "none", "socket", "certificate", "ticket" or a login mechanism */
         char name[USER_NAME_MAX + 1];    /* "anonymous", a user, "uid:NUMBER" or "metrics-token" */
         uint64_t user_id, n_revocations; /* PRINCIPAL_USER: as they were at the login */
@@ -69,6 +72,15 @@ struct grants {
         const struct state *metadata; /* NULL: it is an administrator, or is not admitted */
 };
 
+/* I1. The grants of a connection, and what they were computed from. */
+struct kept_grants {
+        struct grants grants;
+        const struct state *metadata;
+        uint64_t index;     /* of that state */
+        uint64_t version;   /* broker.rights_version */
+        int64_t expires_ms; /* of the login's token or key; 0: never */
+};
+
 void principal_set(struct principal *p,
                    enum principal_kind kind,
                    const char *name,
@@ -92,6 +104,8 @@ void principal_expect_password(struct principal *p, const struct access_user *ne
 void conn_init_principal(struct conn *c);
 
 struct grants conn_grants(struct conn *c);
+/* Like conn_grants(), without the copy. The result is valid until the next call for this connection. */
+const struct grants *conn_current_grants(struct conn *c);
 /* The rights of a login of @u with a password. NULL stands for an outside user without a record. */
 struct grants user_grants(const struct access_user *u);
 /* Applies the ACLs to @g. conn_grants() has done that. */

@@ -100,6 +100,7 @@ int trial_new(struct conn *c, uint64_t id) {
 }
 
 static void exchange(struct broker *b, struct trial *t) {
+        b->rights_version++;
         EXCHANGE(t->request->type, t->type);
         EXCHANGE(t->request->frame.header, t->request->frame.table);
         EXCHANGE(b->auth->holdings, t->holdings);

@@ -47,6 +47,8 @@ bool turn_admits(struct conn *c) {
         /* I1. Most events bring one request, which need not read the clock. */
         if (++t->n_requests == 2)
                 t->begun_usec = io_now(io);
+        else if (t->n_requests > 2)
+                io_advance_clocks();
         if (t->n_requests <= 2 ||
             (t->n_requests <= CONN_TURN_REQUESTS && io_now(io) - t->begun_usec < CONN_TURN_USEC))
                 return true;

@@ -59,10 +59,19 @@ static void serve_stopping(struct request *r, const struct request_type *t) {
                 t->client(r);
 }
 
+/* Background work that such a request causes can wait for the next survey: see survey_is_due(). */
+static bool moves_messages(uint16_t type) {
+        return type == FRAME_PRODUCE || type == FRAME_PRODUCE_ONCE || type == FRAME_FETCH ||
+               type == FRAME_GROUP_FETCH || type == FRAME_GROUP_RECEIVE ||
+               type == FRAME_GROUP_SETTLE;
+}
+
 static void conn_dispatch(struct request *r) {
         const struct request_type *t = request_type_find(r->type);
         const bool is_known = t && t->client;
 
+        if (!moves_messages(r->type))
+                r->broker->is_routine = false;
         /* The cluster that this node is about to create or join may be open. */
         if (is_known && r->conn && r->broker->stage == BROKER_STARTING && r->type != FRAME_LOGIN &&
             conn_is_stranger(r->conn)) {

@@ -141,6 +141,7 @@ static int conn_become_link(struct conn *c, struct frame *f) {
                 return r;
 
         c->stream = NULL;
+        c->principal.has_grants = false;
         conn_close(c, CONN_END_NODE);
         return 0;
 }

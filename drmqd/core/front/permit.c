@@ -223,10 +223,11 @@ static void decide(struct check *k, const struct request_type *row, const void *
 }
 
 static void audit(struct conn *c, const struct request_type *row, const void *message) {
-        char what[PERMIT_TEXT_MAX] = "";
+        char what[PERMIT_TEXT_MAX];
 
         if (!row->is_change)
                 return;
+        what[0] = '\0';
         if (row->describe)
                 row->describe(c->broker, message, what, sizeof(what));
         else

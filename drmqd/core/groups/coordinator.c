@@ -388,8 +388,9 @@ void coordinator_follow_window(struct coordinator *c) {
         if (!c->is_leading)
                 return;
         if (logged->n_max == b->dedup_ids && logged->age_ms == b->dedup_age_ms &&
-            !keys_have_expired_queue_id(&c->shard->state->keys,
-                                        shard_append_time_ms(c->shard) - QUEUE_ID_LINGER_MS))
+            (!c->shard->state->keys.oldest_queue_id ||
+             !keys_have_expired_queue_id(&c->shard->state->keys,
+                                         shard_append_time_ms(c->shard) - QUEUE_ID_LINGER_MS)))
                 return;
         metadata = broker_metadata_state(b);
         if (c->shard->number == SHARD_METADATA || b->stage != BROKER_SERVING ||

@@ -180,11 +180,11 @@ bool kafka_may_use_transaction(const struct kafka_call *call, const char *id) {
 
 static bool is_denied(struct kafka_call *call, enum access_resource resource, const char *name) {
         const unsigned right = needed_right(call, resource);
-        const struct grants g = conn_grants(call->conn);
+        const struct grants *g = conn_current_grants(call->conn);
         char text[PERMIT_TEXT_MAX];
 
-        if (grants_rights(&g, resource, name) & right ||
-            (right == RIGHT_CREATE && grants_cluster_right(&g, ROLE_ADMIN, right)))
+        if (grants_rights(g, resource, name) & right ||
+            (right == RIGHT_CREATE && grants_cluster_right(g, ROLE_ADMIN, right)))
                 return false;
         if (!call->has_denial)
                 permit_deny(call->conn, call->api->wire.name, right, resource, name, text);

@@ -178,6 +178,7 @@ struct broker {
         struct chronicle chronicle;
         struct history *history; /* report/history.h */
         struct auth *auth;       /* conn/auth.h */
+        uint64_t rights_version; /* I1 of conn/principal.h */
         struct list watchers;    /* watch.c */
         unsigned n_watchers;
         uint64_t n_events_told;
@@ -253,6 +254,7 @@ struct broker {
         uint64_t n_partitions_gone; /* that topics had, when shards were last compared with them */
 
         /* See survey_is_due(). */
+        bool is_routine; /* the event has only taken, or passed on, requests that move messages */
         struct io_timer survey_timer;
         uint64_t surveyed_index; /* of the metadata */
         bool must_survey;

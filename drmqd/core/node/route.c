@@ -38,19 +38,12 @@ size_t broker_shard_place(const struct broker *b, uint64_t number) {
 }
 
 struct shard *broker_find_shard(const struct broker *b, uint64_t number) {
-        size_t i = broker_shard_place(b, number);
+        /* Most nodes have a replica of every shard. */
+        const size_t i = number < b->n_shards && b->shards[number]->number == number
+                                 ? number
+                                 : broker_shard_place(b, number);
 
         return i < b->n_shards && b->shards[i]->number == number ? b->shards[i] : NULL;
-}
-
-struct shard *broker_metadata(const struct broker *b) {
-        assert(b->n_shards > 0);
-        assert(b->shards[0]->number == SHARD_METADATA);
-        return b->shards[0];
-}
-
-const struct state *broker_metadata_state(const struct broker *b) {
-        return b->n_shards > 0 ? broker_metadata(b)->state : b->no_state;
 }
 
 uint64_t broker_shard_of(const struct broker *b, const struct topic_partition *tp) {

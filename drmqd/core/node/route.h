@@ -11,9 +11,14 @@ size_t broker_shard_place(const struct broker *b, uint64_t number);
 /* Our replica of a shard; NULL: we have none. */
 struct shard *broker_find_shard(const struct broker *b, uint64_t number);
 /* The one that knows topics; it is on every node. */
-struct shard *broker_metadata(const struct broker *b);
+static inline struct shard *broker_metadata(const struct broker *b) {
+        assert(b->n_shards > 0 && b->shards[0]->number == SHARD_METADATA);
+        return b->shards[0];
+}
 /* What it says; nothing where this node belongs to no cluster yet. */
-const struct state *broker_metadata_state(const struct broker *b);
+static inline const struct state *broker_metadata_state(const struct broker *b) {
+        return b->n_shards > 0 ? broker_metadata(b)->state : b->no_state;
+}
 /* Returns tp->shard, or the child that has the partition if a replica here knows of a split before shard 0 does. */
 uint64_t broker_shard_of(const struct broker *b, const struct topic_partition *tp);
 /* The number of its shard; 0: there is no such partition. */

@@ -30,8 +30,12 @@ find_next(const struct request *r, size_t *i, size_t *position, struct batch_vie
                 if (at > body->size || n_bytes > body->size - at)
                         return false;
                 *position = at + n_bytes;
-                if (batch_view_init(body->data + at, n_bytes, ret) == 0 &&
-                    batch_codec(ret) != CODEC_NONE)
+                if (n_bytes < BATCH_HEADER_BYTES)
+                        continue;
+                ret->attributes =
+                        be16_load(body->data + at + offsetof(struct batch_header, attributes));
+                if (batch_codec(ret) != CODEC_NONE &&
+                    batch_view_init(body->data + at, n_bytes, ret) == 0)
                         return true;
         }
         return false;

@@ -131,22 +131,24 @@ static void produce_count(const struct produce *p) {
         for (unsigned i = 0; i < p->n_results; i++) {
                 uint32_t code = le32_get(p->results[i].error),
                          n_bytes = le32_get(rows[i].batch_bytes);
-                struct batch_view v;
                 struct shard *s;
 
                 pos = batch_position(p->request, i, pos);
-                if (code == DRMQ_ERROR_NONE && batch_view_init(body + pos, n_bytes, &v) == 0) {
+                if (code == DRMQ_ERROR_NONE) {
+                        /* judge_batch() has validated it. */
+                        const uint64_t n_records =
+                                be32_load(body + pos + offsetof(struct batch_header, n_records));
                         struct produce_part *part = p->parts + p->part_of[i];
 
                         metrics_add(m,
                                     le64_get(p->results[i].partition_id),
-                                    &(struct traffic){ .n_produced = (uint64_t) v.n_records,
+                                    &(struct traffic){ .n_produced = n_records,
                                                        .produced_bytes = n_bytes });
                         s = part->is_below_majority
                                     ? broker_find_shard(p->request->broker, part->shard_number)
                                     : NULL;
                         if (s)
-                                s->vitals.n_below_majority += (uint64_t) v.n_records;
+                                s->vitals.n_below_majority += n_records;
                 }
                 m->n_duplicates += code == DRMQ_ERROR_DUPLICATE;
                 metrics_count_error(m, (enum drmq_error) code);
@@ -855,7 +857,9 @@ static int produce_route(struct request *r,
                 judged[i].batch = r->frame.body.data + pos;
                 judged[i].batch_bytes = n_bytes;
                 judged[i].error = broker_route(r->broker, judged[i].partition_id, &judged[i].shard);
-                judged[i].shard_number = broker_shard_number(r->broker, judged[i].partition_id);
+                judged[i].shard_number =
+                        judged[i].shard ? judged[i].shard->number
+                                        : broker_shard_number(r->broker, judged[i].partition_id);
                 judged[i].is_mirrored = mirror_rejects_writers(r->broker, judged[i].partition_id);
                 pos += n_bytes;
         }
@@ -1123,7 +1127,7 @@ static bool settles_are_here(const struct produce *p) {
 /* Whether a split has just fenced what it acknowledges. The request has then ended. */
 static bool settles_are_moving(const struct produce *p) {
         struct request *r = p->request;
-        const uint64_t id = p->n_settles > 0 ? le64_get(p->settles->partition_id) : 0;
+        const uint64_t id = le64_get(p->settles->partition_id);
         const struct produce_slice *rows = (const void *) r->frame.table.data;
         const uint64_t shard = broker_shard_number(r->broker, id);
 
@@ -1222,7 +1226,7 @@ void produce_judge(struct request *r) {
                 produce_find_runs(p, rows, judged);
         p->settles = (const void *) q->settle.data;
         p->n_settles = q->settle.len / sizeof(p->settles[0]);
-        if (settles_are_moving(p) || produce_awaits_disk(p, judged))
+        if ((p->n_settles > 0 && settles_are_moving(p)) || produce_awaits_disk(p, judged))
                 return;
         if (!settles_are_here(p)) {
                 request_fail(

@@ -40,11 +40,11 @@ static int head_partition_compare(const void *key, const struct map_node *n) {
         return CMP(*(const uint64_t *) key, CONTAINER_OF(n, struct head_partition, by_id)->id);
 }
 
-static int head_producer_compare(const void *key, const struct map_node *n) {
+static inline int head_producer_compare(const void *key, const struct map_node *n) {
         const struct head_key *a = key, *b = &CONTAINER_OF(n, struct head_producer, by_key)->key;
-        int r = CMP(a->partition_id, b->partition_id);
 
-        return r != 0 ? r : CMP(a->producer_id, b->producer_id);
+        return a->partition_id != b->partition_id ? CMP(a->partition_id, b->partition_id)
+                                                  : CMP(a->producer_id, b->producer_id);
 }
 
 void head_init(struct head *h, const struct state *state) {
@@ -61,6 +61,8 @@ void head_init(struct head *h, const struct state *state) {
 static void head_drop(struct head *h, uint64_t ticket) {
         h->applied_ticket = MAX(h->applied_ticket, ticket);
         for (size_t i = 0; i < ELEMENTSOF(h->keys) && h->keys[1].last_ticket <= ticket; i++) {
+                if (h->keys[0].last_ticket == 0 && h->keys[1].last_ticket == 0)
+                        break; /* both are empty */
                 packed_map_done(&h->keys[1].map);
                 h->keys[1] = h->keys[0];
                 packed_map_init(&h->keys[0].map, sizeof(struct head_idempotency_key));
@@ -104,10 +106,8 @@ static struct packed_key pack_hash(const struct key_hash *hash) {
 int head_add_key(struct head *h, uint64_t ticket, const struct key_hash *hash) {
         const struct head_idempotency_key k = { pack_hash(hash), ticket };
 
-        if (!packed_map_insert(&h->keys[0].map, &k))
-                return -ENOMEM;
         h->keys[0].last_ticket = ticket;
-        return 0;
+        return packed_map_insert(&h->keys[0].map, &k) ? 0 : -ENOMEM;
 }
 
 uint64_t head_key_ticket(const struct head *h, const struct key_hash *hash) {
@@ -123,13 +123,13 @@ uint64_t head_key_ticket(const struct head *h, const struct key_hash *hash) {
 }
 
 static struct head_partition *head_partition(const struct head *h, uint64_t id) {
-        struct map_node *n = map_find(&h->partitions, &id);
+        struct map_node *n = map_find_with(&h->partitions, &id, head_partition_compare);
 
         return n ? CONTAINER_OF(n, struct head_partition, by_id) : NULL;
 }
 
 static struct head_producer *head_producer(const struct head *h, const struct head_key *key) {
-        struct map_node *n = map_find(&h->producers, key);
+        struct map_node *n = map_find_with(&h->producers, key, head_producer_compare);
 
         return n ? CONTAINER_OF(n, struct head_producer, by_key) : NULL;
 }

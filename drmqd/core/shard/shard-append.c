@@ -204,7 +204,7 @@ static void shard_refuse_messages(struct shard *s, int error) {
 static void shard_flush(struct shard *s) {
         /* First to the others, so that they write while we do (thesis 10.2.1). */
         shard_send_more(s);
-        s->events->on_event_done(s->userdata);
+        (s->events->on_sent ?: s->events->on_event_done)(s->userdata);
         if (!s->has_failed)
                 shard_log_flush(s->log);
 }
@@ -233,7 +233,7 @@ static int shard_append(struct shard *s, struct proposal *p, bool is_ours) {
 
         list_remove(&p->link);
         tail_push(&s->tail, p);
-        if (io_timer_set(s->io, &s->flush, 0) < 0)
+        if (!heap_node_is_linked(&s->flush.node) && io_timer_set(s->io, &s->flush, 0) < 0)
                 shard_log_flush(s->log); /* without the others of this moment, then */
         return 0;
 }
@@ -421,10 +421,6 @@ int shard_truncate(struct shard *s, uint64_t index) {
 }
 
 /* ---- Proposals ---- */
-
-bool shard_is_writable(const struct shard *s) {
-        return s->is_ready && !s->has_failed;
-}
 
 uint64_t shard_next_ticket(const struct shard *s) {
         return s->next_ticket;

@@ -373,13 +373,18 @@ static void on_log_synced(void *userdata, uint64_t index) {
         raft_on_persisted(s->raft, io_now(s->io), index); /* I7 */
         shard_tell_persisted(s, index);
         shard_act(s);
+        s->settled_durable_index = shard_log_durable_index(s->log) == index ? index : 0;
         s->events->on_event_done(s->userdata);
 }
 
 static void on_log_durable(void *userdata, uint64_t durable_index) {
         struct shard *s = userdata;
 
-        (void) durable_index;
+        /* A group commit is usually written and synced in one step, and on_log_synced() has ended that event. */
+        if (durable_index == s->settled_durable_index && !s->checkpoint_job && s->mark_index == 0) {
+                s->settled_durable_index = 0;
+                return;
+        }
         checkpoint_resume(s->checkpoint_job, s->log);
         shard_checkpoint_marked(s);
         s->events->on_event_done(s->userdata);

@@ -129,6 +129,8 @@ struct shard_events {
         /* The end of every event that came to the shard from the world: what follows from it has
          * been done. */
         void (*on_event_done)(void *userdata);
+        /* Optional. It replaces on_event_done() for an event that has only queued appends for the followers. */
+        void (*on_sent)(void *userdata);
 };
 
 /* The way to the other members. What is sent may be lost: Raft repeats. */
@@ -239,6 +241,7 @@ struct shard {
 
         uint64_t next_ticket;
         uint64_t applied_ticket;
+        uint64_t settled_durable_index; /* an event has ended with this much of the log durable */
         uint64_t persisted_ticket;
         uint64_t committed_ticket; /* when persisted ones were last told */
         struct tail tail;          /* what the log has been given */
@@ -366,7 +369,9 @@ void shard_resume(struct shard *s);
 
 /* Whether jobs of it are under way that shard_free() would wait for long. */
 bool shard_is_busy(const struct shard *s);
-bool shard_is_writable(const struct shard *s);
+static inline bool shard_is_writable(const struct shard *s) {
+        return s->is_ready && !s->has_failed;
+}
 bool shard_is_leader(const struct shard *s);
 /* Whether it leads and has applied every entry of earlier terms. Only may_be_ready() keeps it from being writable. */
 bool shard_is_established(const struct shard *s);

@@ -623,8 +623,10 @@ void group_padding_encode(const struct group_header *next,
         empty.n_zero_sectors = 0;
 
         memset(p, 0, n);
-        for (size_t at = 0; at < n; at += LOG_SECTOR_BYTES)
-                group_header_encode(&empty, salt, p + at);
+        if (n > 0)
+                group_header_encode(&empty, salt, p);
+        for (size_t at = LOG_SECTOR_BYTES; at < n; at += LOG_SECTOR_BYTES)
+                memcpy(p + at, p, GROUP_HEADER_BYTES);
 }
 
 uint32_t count_zero_sectors(const uint8_t *p, size_t n) {

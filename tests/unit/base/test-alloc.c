@@ -2,6 +2,7 @@
 
 /* Tests base/alloc.h: what is handed out is counted, and the n-th request fails when asked to. */
 
+#include <malloc.h>
 #include <pthread.h>
 #include <stdint.h>
 
@@ -185,4 +186,46 @@ TEST(sweep_fails_each_request_in_turn) {
                 ASSERT_NOT_NULL(p);
                 mem_free(p);
         }
+}
+
+/* Keeps 64 blocks of changing sizes, each filled with its number, and frees more than a thread may keep. */
+static void *reuse_blocks(void *) {
+        static uint8_t *many[20000];
+        struct {
+                uint8_t *p;
+                size_t n;
+        } blocks[64] = {};
+
+        for (size_t i = 0; i < 50000; i++) {
+                const size_t k = i * 7 % ELEMENTSOF(blocks);
+
+                for (size_t at = 0; at < blocks[k].n; at += 7)
+                        ASSERT_EQ(blocks[k].p[at], k);
+                mem_free(blocks[k].p);
+                blocks[k].n = i * 31 % 1201;
+                blocks[k].p = mem_alloc(blocks[k].n);
+                ASSERT_GE(malloc_usable_size(blocks[k].p), blocks[k].n);
+                memset(blocks[k].p, (int) k, blocks[k].n);
+        }
+        for (size_t k = 0; k < ELEMENTSOF(blocks); k++)
+                mem_free(blocks[k].p);
+
+        const size_t used = mallinfo2().uordblks;
+
+        for (size_t i = 0; i < ELEMENTSOF(many); i++)
+                many[i] = mem_alloc(500);
+        for (size_t i = 0; i < ELEMENTSOF(many); i++)
+                mem_free(many[i]);
+        ASSERT_LT(mallinfo2().uordblks, used + (1200 << 10));
+        return nullptr;
+}
+
+TEST(kept_blocks_are_distinct_and_limited_and_end_with_their_thread) {
+        const size_t before = mem_bytes(), used = mallinfo2().uordblks;
+        pthread_t thread;
+
+        ASSERT_EQ(pthread_create(&thread, nullptr, reuse_blocks, nullptr), 0);
+        ASSERT_EQ(pthread_join(thread, nullptr), 0);
+        ASSERT_EQ(mem_bytes(), before);
+        ASSERT_LT(mallinfo2().uordblks, used + (16 << 10));
 }

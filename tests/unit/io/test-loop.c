@@ -1197,3 +1197,64 @@ TEST(the_journal_is_the_sink_only_if_stderr_goes_there) {
         ASSERT_OK(setenv("JOURNAL_STREAM", "nonsense", /* replace= */ 1));
         ASSERT_FALSE(journal_is_stderr());
 }
+
+struct held_clocks {
+        struct io_loop *loop;
+        struct io_timer timers[2];
+        struct io_job job;
+        usec_t last_usec;
+};
+
+/* Returns a time that is later than @usec. */
+static usec_t time_after(usec_t usec) {
+        usec_t now;
+
+        while ((now = now_monotonic_usec()) <= usec)
+                continue;
+        return now;
+}
+
+static void expect_new_event(struct held_clocks *h) {
+        struct io *io = io_loop_io(h->loop);
+        const usec_t usec = io_now(io);
+
+        ASSERT_GE(usec, h->last_usec);
+        h->last_usec = time_after(usec);
+        ASSERT_EQ(io_now(io), usec);
+}
+
+static int run_with_live_clock(struct io_job *job) {
+        const usec_t usec = time_after(io_now(job->io));
+
+        return io_now(job->io) >= usec ? 0 : -ESTALE;
+}
+
+static void on_held_job(struct io_job *job, int r) {
+        struct held_clocks *h = CONTAINER_OF(job, struct held_clocks, job);
+
+        ASSERT_OK(r);
+        expect_new_event(h);
+        io_loop_exit(h->loop, 0);
+}
+
+static void on_held_timer(struct io_timer *t, void *userdata) {
+        struct held_clocks *h = userdata;
+
+        expect_new_event(h);
+        if (t == h->timers + 1)
+                io_submit(io_loop_io(h->loop), IO_LANE_LOG, &h->job);
+}
+
+TEST(a_serving_loop_reads_the_clock_once_for_each_event) {
+        struct held_clocks h = { .job = { .run = run_with_live_clock, .done = on_held_job } };
+
+        ASSERT_OK(io_loop_new(nullptr, &h.loop));
+        for (unsigned i = 0; i < ELEMENTSOF(h.timers); i++) {
+                h.timers[i] = (struct io_timer){ .on_timer = on_held_timer, .userdata = &h };
+                ASSERT_OK(io_timer_set(io_loop_io(h.loop), h.timers + i, 0));
+        }
+        ASSERT_OK(io_loop_serve(h.loop));
+        h.last_usec = time_after(io_now(io_loop_io(h.loop)));
+        ASSERT_GE(io_now(io_loop_io(h.loop)), h.last_usec);
+        io_loop_free(h.loop);
+}

@@ -221,3 +221,51 @@ TEST(lack_of_memory_is_told_from_bad_bytes) {
         }
         byte_writer_done(&packed);
 }
+
+/* Each round repeats the last message, or changes one of its fields. protobuf-c is the reference. */
+TEST(a_repeated_message_is_not_confused_with_a_similar_one) {
+        Drmq__Proto__ProduceRequest q = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
+        uint64_t origin = 0, seed = 1;
+        uint8_t row = 0;
+
+        for (unsigned i = 0; i < 5000; i++) {
+                _cleanup_(message_freep) Drmq__Proto__ProduceRequest *copy = nullptr;
+                _cleanup_(byte_writer_done) struct byte_writer w = {};
+                uint8_t expected[64], again[64];
+
+                seed = seed * 6364136223846793005 + 1442695040888963407;
+                const unsigned value = seed >> 40 & 1;
+
+                switch (seed >> 61) {
+                case 0:
+                        q.acks = value;
+                        break;
+                case 1:
+                        q.has_dated_ids = (protobuf_c_boolean) value;
+                        break;
+                case 2:
+                        q.origin_partition_id = (uint64_t) value << 40;
+                        break;
+                case 3:
+                        q.n_origin = value;
+                        q.origin = value ? &origin : nullptr;
+                        break;
+                case 4:
+                        q.settle = (ProtobufCBinaryData){ value, value ? &row : nullptr };
+                        break;
+                case 5: /* the struct stays the same */
+                        origin = row = (uint8_t) i;
+                        break;
+                default:
+                        break;
+                }
+                const size_t n = protobuf_c_message_pack(&q.base, expected);
+
+                ASSERT_OK(message_pack(&q, &w));
+                ASSERT_TRUE(w.size == n && (n == 0 || memcmp(w.data, expected, n) == 0));
+                ASSERT_OK(message_unpack(
+                        q.base.descriptor, slice_of_bytes(expected, n), (void **) &copy));
+                ASSERT_EQ(protobuf_c_message_pack(&copy->base, again), n);
+                ASSERT_TRUE(memcmp(again, expected, n) == 0);
+        }
+}
