@@ -267,7 +267,7 @@ DEFINE_CLEANUP(struct io_file *, io_file_unref)
 /* Waits until the device has received what was written to this range, without making it durable.
  * Background writes use it to keep the device's queue short. An error counts as a failed sync. */
 [[nodiscard]] int io_write_back(struct io_file *f, uint64_t from_pos, uint64_t to_pos);
-/* A hint that starts to load a range into the page cache, and does not wait for it. */
+/* A hint that starts to load a range into the page cache. It waits only for aligned huge pages (io/huge-pages.h). */
 void io_prefetch(struct io_file *f, uint64_t pos, size_t n);
 /* Like io_pwrite(), for background work: each small piece is written back before the next, so that neither
  * this write nor its later sync delays the syncs of other files for long. */
