@@ -94,7 +94,34 @@ def kafka(lab: Counter) -> None:
     lab.count(lambda n: lab.run(*command, lines=f"{VALUE}\n" * n), 5000)
 
 
-ROWS = {row.__name__: row for row in (crowd, single, kafka)}
+def start_queue(lab: Counter) -> None:
+    lab.start_node("--cleanup=acked", "--group=g")
+    lab.http = lab.connect(lab.start_server("gateway", "drmq-gateway"))
+
+
+def job(lab: Counter) -> None:
+    """A send, a receive and an acknowledgement over HTTP, one after another. The timers of a busy machine add to the count."""
+    def work(n: int) -> None:
+        for _ in range(n):
+            lab.call("POST", "/topics/t/produce", {"value": VALUE})
+            message, = lab.call("POST", "/consumer-groups/g/topics/t/receive", {"wait_ms": 20000})["messages"]
+            lab.call("POST", "/consumer-groups/g/topics/t/ack", {"lease": message["lease"]})
+
+    start_queue(lab)
+    lab.count(work, 1000)
+
+
+def once(lab: Counter) -> None:
+    """A send over HTTP with an idempotency key, as the job libraries make it."""
+    def work(n: int) -> None:
+        for _ in range(n):
+            lab.call("POST", "/topics/t/produce", {"value": VALUE}, {"Idempotency-Key": lab.name()})
+
+    start_queue(lab)
+    lab.count(work, 1000)
+
+
+ROWS = {row.__name__: row for row in (crowd, single, kafka, job, once)}
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
 parser.add_argument("-b", type=Path, default=TOP / "build/bin", metavar="FOLDER", help="the programs to measure")
