@@ -4,7 +4,8 @@
  *      dying until that is applied.
  *  I2  Only what is damaged on every replica is given up, and counted as lost.
  *  I3  A batch is unpacked once, by a job, for all messages of it that are dying in a row: it may be
- *      large, and the loop has other things to do.
+ *      large, and the loop has other things to do. A compressed one is kept for LINGER_USEC, because more of its
+ *      messages often follow.
  *  I4  An intact batch that cannot be decoded becomes a dead letter with its raw bytes. One letter covers
  *      all offsets of the batch that are dying in a row.
  */
@@ -40,6 +41,7 @@
 /* A round ends when it reaches either of these. */
 #define ROUND_LETTERS_MAX 128u
 #define ROUND_BYTES ((size_t) 1 << 20)
+constexpr usec_t LINGER_USEC = USEC_PER_SEC;
 
 struct dead_letters {
         struct broker *broker;
@@ -63,10 +65,10 @@ struct dead_letters {
         uint64_t partition_id;
         char group[TOPIC_NAME_MAX + 1]; /* whose envelopes are opened */
         struct batch_view view;
-        struct batch_iterator records;
+        struct batch_iterator records, first_record; /* the latter only borrows */
         bool is_unpacked;
         uint64_t next_offset; /* records before it are gone by */
-        struct io_timer retry;
+        struct io_timer retry, linger;
         struct waiter waiter;
         struct group_ask ask;
         struct node_call call; /* to who makes topics */
@@ -76,6 +78,7 @@ struct dead_letters {
 };
 
 static void dead_letters_on_retry(struct io_timer *t, void *userdata);
+static void on_linger(struct io_timer *, void *userdata);
 static int read_job_run(struct io_job *job);
 static void read_job_done(struct io_job *job, int r);
 
@@ -92,6 +95,7 @@ int dead_letters_new(struct broker *b,
         d->shard = s;
         d->coordinator = c;
         d->retry = (struct io_timer){ .on_timer = dead_letters_on_retry, .userdata = d };
+        d->linger = (struct io_timer){ .on_timer = on_linger, .userdata = d };
         d->job.run = read_job_run;
         d->job.done = read_job_done;
         list_init(&d->waiter.link);
@@ -105,6 +109,22 @@ static void forget_batch(struct dead_letters *d) {
                 batch_iterator_done(&d->records);
         d->is_unpacked = false;
         d->read = log_read_free(d->read);
+}
+
+static void on_linger(struct io_timer *, void *userdata) {
+        struct dead_letters *d = userdata;
+
+        if (!d->is_busy)
+                forget_batch(d);
+}
+
+/* I3. Returns whether the batch is kept although no message is dying. */
+static bool lingers(struct dead_letters *d) {
+        struct io *io = d->broker->io;
+
+        return d->is_unpacked && batch_codec(&d->view) != CODEC_NONE &&
+               (heap_node_is_linked(&d->linger.node) ||
+                io_timer_set(io, &d->linger, usec_add(io_now(io), LINGER_USEC)) >= 0);
 }
 
 static void forget_letters(struct dead_letters *d) {
@@ -401,8 +421,18 @@ static int make_letter(struct dead_letters *d, const struct group *g, struct sli
 
 /* ---- Reading ---- */
 
-static bool has_message(const struct dead_letters *d, uint64_t partition_id) {
-        return d->is_unpacked && d->partition_id == partition_id && d->offset >= d->next_offset &&
+/* Workers finish out of order. Only a round's first message goes back, which limits the work of one event. */
+static void rewind_batch(struct dead_letters *d) {
+        if (d->is_unpacked && d->n_letters == 0 && d->offset < d->next_offset &&
+            d->offset >= (uint64_t) d->view.base_offset) {
+                d->records = d->first_record;
+                d->next_offset = 0;
+        }
+}
+
+static bool has_message(const struct dead_letters *d, const struct group *g) {
+        return d->is_unpacked && d->partition_id == g->partition->id && streq(d->group, g->name) &&
+               d->offset >= MAX(d->next_offset, (uint64_t) d->view.base_offset) &&
                d->offset <= (uint64_t) batch_last_offset(&d->view);
 }
 
@@ -427,6 +457,7 @@ static int read_job_run(struct io_job *job) {
         r = batch_iterator_init(
                 &d->records, &d->view, /* context= */ NULL, BATCH_UNPACKED_BYTES_MAX);
         d->is_unpacked = r >= 0;
+        d->first_record = d->records;
         return r == -ENOMEM ? r : 0;
 }
 
@@ -606,7 +637,8 @@ static void continue_round(struct dead_letters *d) {
                         end_round(d);
                         return;
                 }
-                if (!has_message(d, g->partition->id))
+                rewind_batch(d);
+                if (!has_message(d, g))
                         break;
                 if (!on_read(d, 0))
                         return;
@@ -641,9 +673,13 @@ static void read_job_done(struct io_job *job, int r) {
 void dead_letters_go_on(struct dead_letters *d) {
         if (d->is_busy)
                 return;
-        if (list_is_empty(&d->shard->state->groups.dying) || d->broker->stage != BROKER_SERVING ||
-            !shard_is_writable(d->shard)) {
+        if (d->broker->stage != BROKER_SERVING || !shard_is_writable(d->shard)) {
                 forget_batch(d);
+                return;
+        }
+        if (list_is_empty(&d->shard->state->groups.dying)) {
+                if (!lingers(d))
+                        forget_batch(d);
                 return;
         }
         d->is_leading = d->is_busy = true;
@@ -652,6 +688,8 @@ void dead_letters_go_on(struct dead_letters *d) {
 
 void dead_letters_stop(struct dead_letters *d) {
         d->is_leading = false;
+        if (!d->is_busy)
+                forget_batch(d);
         io_timer_cancel(d->broker->io, &d->retry);
 }
 
@@ -660,6 +698,7 @@ struct dead_letters *dead_letters_free(struct dead_letters *d) {
                 return NULL;
 
         io_timer_cancel(d->broker->io, &d->retry);
+        io_timer_cancel(d->broker->io, &d->linger);
         io_cancel(d->broker->io, &d->job);
         node_call_cancel(&d->call);
         list_remove(&d->waiter.link);

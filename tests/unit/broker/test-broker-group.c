@@ -3155,18 +3155,14 @@ TEST(a_small_lease_of_a_large_batch_is_sent_as_an_excerpt_on_request) {
         done(&f, &c);
 }
 
-TEST(a_compressed_batch_is_sent_whole_only_until_it_is_decompressed) {
+/* Creates the topic "t" with one compressed batch of 2,000 messages. */
+static uint64_t produce_compressed(struct broker_client *c) {
+        const uint64_t id = broker_client_topic(c, "t", 1);
         struct batch_seal seal = SEAL_INIT;
-        struct broker_fixture f;
-        struct broker_client c;
         struct random random;
         struct builder b;
         struct slice batch;
-        uint64_t id, group;
-        size_t n_bytes;
 
-        begin(&f, &c, 1);
-        id = broker_client_topic(&c, "t", 1);
         random_init(&random, 1);
         builder_init(&b, BATCH_BYTES_MAX, BATCH_BYTES_MAX);
         for (unsigned i = 0; i < 2000; i++) {
@@ -3177,8 +3173,66 @@ TEST(a_compressed_batch_is_sent_whole_only_until_it_is_decompressed) {
         seal.codec = CODEC_GZIP;
         ASSERT_OK(builder_seal(&b, &seal, &batch));
         builder_done(&b);
-        ASSERT_EQ(broker_client_try(&c, id, batch, nullptr), DRMQ_ERROR_NONE);
+        ASSERT_EQ(broker_client_try(c, id, batch, nullptr), DRMQ_ERROR_NONE);
+        return id;
+}
 
+static bool count_unpacked(int64_t n_bytes, void *userdata) {
+        *(int64_t *) userdata += MAX(n_bytes, INT64_C(0));
+        return true;
+}
+
+TEST(a_compressed_batch_is_not_decompressed_for_each_dead_letter_or_result) {
+        static const uint64_t rejected[] = { 1500, 1600, 20, 1999, 0 };
+        int64_t n_bytes = 0, once = 0;
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, group;
+        struct got got;
+
+        begin(&f, &c, 1);
+        id = produce_compressed(&c);
+        ASSERT_EQ(join(&c, "g", id, 7, 2000, &group), DRMQ_ERROR_NONE);
+        got = fetch(&c, id, group, 7, 0);
+        ASSERT_EQ(got.n, 2000);
+        ASSERT_EQ(settle(&c, SETTLE_REJECT, got.lease, 1, 1), DRMQ_ERROR_NONE);
+        broker_fixture_run(&f, 3 * USEC_PER_SEC); /* creates the dead-letter topic */
+
+        codec_set_meter(count_unpacked, &n_bytes);
+        for (size_t i = 0; i < ELEMENTSOF(rejected); i++) {
+                ASSERT_EQ(settle(&c, SETTLE_REJECT, got.lease, rejected[i], rejected[i]),
+                          DRMQ_ERROR_NONE);
+                broker_fixture_run(&f, 100 * USEC_PER_MSEC);
+                once = once ?: n_bytes;
+        }
+        ASSERT_GT(once, 0);
+        ASSERT_EQ(n_bytes, once);
+        ASSERT_EQ(broker_client_read(&c, find_topic(&f, "dlq.g.t"), 0), 1 + ELEMENTSOF(rejected));
+
+        n_bytes = 0;
+        for (uint64_t offset = 50; offset < 2000; offset += 100) {
+                _cleanup_(broker_reply_freep) struct broker_reply *r = nullptr;
+                Drmq__Proto__ResultGetRequest q = DRMQ__PROTO__RESULT_GET_REQUEST__INIT;
+
+                q.partition_id = id;
+                q.offset = offset;
+                r = broker_client_wait(
+                        &c, broker_client_send(&c, FRAME_RESULT_GET, &q, nullptr, 0, nullptr, 0));
+                ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
+        }
+        ASSERT_EQ(n_bytes, 2 * once);
+        codec_set_meter(nullptr, nullptr);
+        done(&f, &c);
+}
+
+TEST(a_compressed_batch_is_sent_whole_only_until_it_is_decompressed) {
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id, group;
+        size_t n_bytes;
+
+        begin(&f, &c, 1);
+        id = produce_compressed(&c);
         ASSERT_EQ(join(&c, "g", id, 7, 10, &group), DRMQ_ERROR_NONE);
         for (unsigned n = 0; n < 100; n += 10) {
                 const struct got got = fetch_excerpts(&c, id, group, 7, &n_bytes);

@@ -12,6 +12,8 @@
 /* The list of a block holds the four fields of the terms for each job. */
 #define TERMS_FIELDS 4u
 #define TERMS_PER_BLOCK (RESULT_BLOCK / TERMS_FIELDS)
+/* A read continues through this many more jobs of a compressed batch. */
+constexpr uint64_t READ_AHEAD_MAX = 4096;
 /* As expires_at_ms. */
 #define TERMS_UNREADABLE UINT64_MAX
 
@@ -64,12 +66,51 @@ visit(_unused_ struct job_call *call, struct job_item *item, const struct record
         return 0;
 }
 
+static void on_read(struct job_call *call);
+
+/* The request is deferred to @handler, or has failed. */
+static void read_terms(struct request *r,
+                       uint64_t partition_id,
+                       uint64_t first,
+                       uint64_t end,
+                       void (*handler)(struct request *r)) {
+        void *message = nullptr;
+        struct job_call *call =
+                job_call_new(r, &message, partition_id, /* group= */ "", end - first, handler);
+
+        if (!call)
+                return;
+        call->handler = handler;
+        call->visit = visit;
+        call->on_read = on_read;
+        for (; first < end; first++)
+                call->items[call->n_items++].offset = first;
+        job_call_read(call);
+}
+
+/* Returns how many jobs after those of @call are to be read too, or else their batch would be decompressed again for
+ * each block. Such a read is longer than a block, and is not continued. */
+static uint64_t n_to_read_ahead(const struct job_call *call) {
+        const struct job_item *last = call->items + call->n_items - 1;
+        uint64_t n;
+
+        if (call->n_items > TERMS_PER_BLOCK || last->presence != JOB_PRESENT || last->owner ||
+            batch_codec(&last->batch) == CODEC_NONE)
+                return 0;
+        n = MIN((uint64_t) batch_last_offset(&last->batch) - last->offset, READ_AHEAD_MAX);
+        return n > TERMS_PER_BLOCK ? n : 0;
+}
+
 static void on_read(struct job_call *call) {
         struct request *r = call->request;
         void (*handler)(struct request * r) = call->handler;
-        struct result_block *b = block_of(r->broker, call->partition_id, call->items[0].offset);
+        const uint64_t partition_id = call->partition_id, n_ahead = n_to_read_ahead(call),
+                       end = call->items[0].offset + call->n_items;
+        struct result_block *b = nullptr;
 
         for (const struct job_item *item = call->items; item < call->items + call->n_read; item++) {
+                if (item == call->items || item->offset % TERMS_PER_BLOCK == 0)
+                        b = block_of(r->broker, partition_id, item->offset);
                 if (!b || item->offset != block_end(b))
                         continue;
                 result_block_add(b,
@@ -82,10 +123,12 @@ static void on_read(struct job_call *call) {
                 result_block_add(b, (uint64_t) item->terms.append_ms);
         }
         job_call_free(call);
-        if (request_is_wanted(r))
-                handler(r);
-        else
+        if (!request_is_wanted(r))
                 request_fail(r, DRMQ_ERROR_BUSY, "The connection has closed");
+        else if (n_ahead > 0)
+                read_terms(r, partition_id, end, end + n_ahead, handler);
+        else
+                handler(r);
 }
 
 int job_terms_get(struct request *r,
@@ -96,8 +139,6 @@ int job_terms_get(struct request *r,
                   struct job_terms *ret) {
         const struct partition *p = state_partition(s->state, partition_id);
         struct result_block *b;
-        struct job_call *call;
-        void *message = NULL;
         uint64_t first, end;
 
         *ret = (struct job_terms){ .expires_at_ms = INT64_MAX };
@@ -128,15 +169,7 @@ int job_terms_get(struct request *r,
 
         /* The job is stored, so the read does not end at once, and the handler does not recurse. */
         end = MIN(b->key.first + TERMS_PER_BLOCK, partition_stable_offset(p));
-        call = job_call_new(r, &message, partition_id, /* group= */ "", end - first, handler);
-        if (!call)
-                return 1;
-        call->handler = handler;
-        call->visit = visit;
-        call->on_read = on_read;
-        for (; first < end; first++)
-                call->items[call->n_items++].offset = first;
-        job_call_read(call);
+        read_terms(r, partition_id, first, end, handler);
         return 1;
 }
 
