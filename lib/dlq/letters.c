@@ -314,6 +314,26 @@ static int search_outlines(struct search *s) {
         return MIN(r, 0);
 }
 
+/* Finds a letter that is left without reading the others. After an error, the scan decides. */
+static bool seek_letter(const struct search *s) {
+        const struct drmq_job_id id = { (uint32_t) s->partition, s->offset };
+        const struct drmq_job *j;
+
+        if (job_letter_find(s->client, s->topic->group, s->topic->topic, id, &j) <= 0)
+                return false;
+        (void) failure_text(
+                &(struct failure){
+                        .kind = j->exit_status >= 0 ? FAILURE_EXIT : FAILURE_REASON,
+                        .exit_status = (uint32_t) MAX(j->exit_status, 0),
+                        .n_text = j->error ? strnlen(j->error, FAILURE_BYTES_MAX) : 0,
+                        .text = j->error,
+                },
+                s->match->last_error);
+        s->match->n_deliveries = j->n_deliveries;
+        s->match->n_failures = j->n_failures;
+        return true;
+}
+
 int dead_letters_search(drmq_client *c,
                         const struct dead_topic *t,
                         uint32_t partition,
@@ -336,6 +356,8 @@ int dead_letters_search(drmq_client *c,
         *ret = (struct dead_match){};
         if (!first)
                 return -ENOMEM;
+        if (seek_letter(&s))
+                return 1;
         if (drmq_topic_describe(c, t->topic, &source) >= 0 && partition < source->n_partitions)
                 s.partition_id = source->partitions[partition].id;
         s.source_id = find_source_id(c, t->topic);

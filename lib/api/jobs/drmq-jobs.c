@@ -50,6 +50,7 @@ struct page {
         struct drmq_job_cursor *cursor;
         struct drmq_job *jobs;
         struct job_list_extras *extras;
+        uint64_t *only_offset; /* nullptr, or the offset of the only job whose letters are needed */
         size_t n, n_max, n_unjoined;
         bool without_contents;
 };
@@ -148,6 +149,8 @@ static int fill_page(struct page *p,
                 q.from_offset = p->cursor->offset;
                 q.limit = (uint32_t) (p->n_max - p->n);
                 q.without_contents = p->without_contents;
+                q.only_offset = p->only_offset;
+                q.n_only_offset = p->only_offset ? 1 : 0;
                 r = client_call_to(p->client, partition->shard, FRAME_JOB_LIST, &q, on_page, p);
                 if (r == -ENOENT) {
                         cursor_advance(p->cursor, NULL);
@@ -209,6 +212,31 @@ static int list_jobs(drmq_client *c,
         if (extras)
                 extras->n_unjoined += p.n_unjoined;
         return t && next.partition < t->n_partitions;
+}
+
+int job_letter_find(drmq_client *c,
+                    const char *group,
+                    const char *topic,
+                    struct drmq_job_id id,
+                    const struct drmq_job **ret) {
+        struct drmq_job_cursor cursor = {};
+        struct page p = {
+                .client = c, .cursor = &cursor, .only_offset = &id.offset, .n_max = JOB_LIST_MAX
+        };
+        const struct drmq_topic_info *t;
+        int r;
+
+        client_forget(c);
+        r = find_letters(c, group, topic, /* with_offsets= */ false, &t);
+        if (r < 0 || !t)
+                return MIN(r, 0);
+        p.jobs = client_keep(c, p.n_max * sizeof(*p.jobs));
+        r = p.jobs ? fill_page(&p, t, group, DRMQ_JOB_DEAD) : client_no_memory(c);
+        for (*ret = p.jobs; r >= 0 && *ret < p.jobs + p.n; (*ret)++)
+                if ((*ret)->id.partition == id.partition && (*ret)->id.offset == id.offset &&
+                    !(*ret)->is_unreadable)
+                        return 1;
+        return MIN(r, 0);
 }
 
 _public_ int drmq_jobs_list(drmq_client *c,

@@ -14,3 +14,11 @@ int job_outlines_list(drmq_client *c,
                       size_t n_max,
                       const struct drmq_job **ret,
                       size_t *ret_n);
+
+/* Looks for a dead letter of the job in the nodes' index, among those that are left. *@ret is valid until the client's
+ * next call. Return: 1 found; 0 not found, which is no proof on a node without that index; an error. */
+int job_letter_find(drmq_client *c,
+                    const char *group,
+                    const char *topic,
+                    struct drmq_job_id id,
+                    const struct drmq_job **ret);

@@ -46,7 +46,7 @@ kill_all() { # N
         wait_until has_jobs dead "$1"
 }
 
-n_listings() { drmqctl metrics | awk '/^drmq_requests_total\{type="job_list"\}/ { print $2 }'; }
+n_requests() { drmqctl metrics | grep -F "drmq_requests_total{type=\"$1\"}" | cut -d ' ' -f 2; }
 
 @test "the letters of named jobs are found without listing the others again" {
         own_daemon
@@ -60,10 +60,13 @@ n_listings() { drmqctl metrics | awk '/^drmq_requests_total\{type="job_list"\}/ 
                 drmq-send "dlq.g.$topic" --json
 
         run -0 drmqctl dlq delete g "$topic" 300 --yes
-        before=$(n_listings)
+        before=$(n_requests job_list)
         run -0 drmqctl dlq retry g "$topic" 2499 0 255 256 301
-        [ $(($(n_listings) - before)) = 1 ]
+        [ $(($(n_requests job_list) - before)) = 1 ]
         [ "$(field ready .value | xargs -n 1 | sort -n | xargs)" = "0 255 256 301 2499" ]
+        before=$(n_requests fetch)
+        [ "$(state_of g 2000)" = dead ]
+        [ "$(n_requests fetch)" = "$before" ]
         run -1 drmqctl dlq retry g "$topic" 300
         [[ $output = *not-dead* ]]
         has_jobs dead 2494
