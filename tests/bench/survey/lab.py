@@ -116,7 +116,7 @@ class Lab(contextlib.ExitStack):
 
     def run(self, *command: str | Path, lines: str = "") -> str:
         done = subprocess.run(command, env=self.env, cwd=self.directory, input=lines, text=True, capture_output=True,
-                              timeout=TIMEOUT_SECONDS)
+                              errors="replace", timeout=TIMEOUT_SECONDS)
         if done.returncode != 0:
             raise RuntimeError(f"{' '.join(map(str, command))}: {done.stderr[-1000:]}")
         return done.stdout

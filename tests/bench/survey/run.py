@@ -42,6 +42,14 @@ def median(costs: list[Cost]) -> Cost:
     return Cost(*map(statistics.median, zip(*costs)))
 
 
+def divide(cost: Cost, plain: Cost) -> Cost:
+    return Cost(*(a / (b or 1) for a, b in zip(cost, plain)))
+
+
+def is_over(ratios: Cost) -> bool:
+    return max(ratios.cpu, 0 if options.busy else ratios.time) > LIMIT
+
+
 def survey(lab: Lab, family: Family, names: list[str], variant: str) -> bool:
     """Returns whether all rows are within the limit."""
     size, is_good = family.size * VARIANTS[variant][2], True
@@ -52,15 +60,16 @@ def survey(lab: Lab, family: Family, names: list[str], variant: str) -> bool:
     for name in names:
         row = f"{family.name}/{name}"
         try:
-            costs = [measure(lab, family, name, size) for _ in range(options.r)]
+            ratios = divide(median([measure(lab, family, name, size) for _ in range(options.r)]), plain)
+            if is_over(ratios) and not has_reason(row):  # the machine's speed may have changed since the plain case
+                ratios = median([divide(measure(lab, family, name, size), measure(lab, family, PLAIN, size))
+                                 for _ in range(3)])
         except Exception as error:
             print(f"{row:44}{variant:12}FAILED: {error}", flush=True)
             is_good = False
             continue
-        ratios = Cost(*(a / (b or 1) for a, b in zip(median(costs), plain)))
-        is_over = max(ratios.cpu, 0 if options.busy else ratios.time) > LIMIT
-        note = "" if not is_over else "  has a reason" if has_reason(row) else "  OVER THE LIMIT"
-        is_good &= not is_over or has_reason(row)
+        note = "" if not is_over(ratios) else "  has a reason" if has_reason(row) else "  OVER THE LIMIT"
+        is_good &= not is_over(ratios) or has_reason(row)
         print(f"{row:44}{variant:12}" + "".join(f"{ratio:9.1f}" for ratio in ratios) + note, flush=True)
     return is_good
 

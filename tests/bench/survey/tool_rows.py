@@ -31,7 +31,8 @@ def send(lab: Lab, option: str, n: int) -> None:
 
 
 @family("send-json", 20_000, {name: Queue(fields=name) for name in FIELDS} | TOPICS | {
-    "until-finished": QUEUES["until-finished"], "replace": Queue(send="--replace --delay=1h", fields="id")})
+    "until-finished": QUEUES["until-finished"],
+    "replace": Queue("--cleanup=acked", send="--replace --delay=1h", fields="id")})
 def send_json(lab: Lab, queue: Queue, n: int) -> None:
     topic, lines = create(lab, queue), json_lines(queue.fields, n)
     with lab.measure():
@@ -43,6 +44,9 @@ def send_json(lab: Lab, queue: Queue, n: int) -> None:
 def read(lab: Lab, option: tuple[Queue, str], n: int) -> None:
     topic = fill(lab, option[0], n)
     arguments = [topic if word == "g" else word for word in option[1].split()]
+    if "--peek" in arguments:  # it needs a group
+        lab.run("drmq-recv", topic, "-g", topic, "--count=1")
+        n -= 1
     with lab.measure():
         lab.run("drmq-recv", topic, f"--count={n}", *arguments)
 
@@ -60,6 +64,6 @@ def group(lab: Lab, queue: Queue, n: int) -> None:
     "dead-letters": (Queue(group="--breaker=off"), "--no-check --exec 'echo $$ >&2; exit 100'")})
 def worker(lab: Lab, option: tuple[Queue, str], n: int) -> None:
     topic, arguments = fill(lab, option[0], n), shlex.split(option[1])
-    command = [] if "--exec" in arguments else ["--exec", "echo"]
+    command = [] if "--exec" in arguments else ["--exec", 'echo "$1"']
     with lab.measure():
         lab.run("drmq-recv", topic, "-g", topic, f"--count={n}", "--parallel=4", *command, *arguments)
