@@ -15,7 +15,7 @@ READ_OPTIONS = (
     "--progress", "-g g --single", "-g g --ordered", "-g g --peek", "-g g", "-g g --ack-after=write", "-g g --take=100")
 WORKER_OPTIONS = (
     "--parallel=1", "--parallel=32", "--to=output", "--to=output --keep-headers", "--time-limit=1h",
-    "--snooze-status=75", "--stop-timeout=1h", "--feed=line", "--feed=arg", "--end-cancelled", "--pause-if-broken=1h",
+    "--snooze-status=75", "--stop-timeout=1h", "--feed=line", "--end-cancelled", "--pause-if-broken=1h",
     "--take=1", "--ordered")
 
 
@@ -60,10 +60,11 @@ def group(lab: Lab, queue: Queue, n: int) -> None:
 
 @family("shell-worker", 150, {name: (queue, "") for name, queue in QUEUES.items()} | {
     name: (Queue(), option) for name, option in named(WORKER_OPTIONS).items()} | {
+    "feed=arg": (Queue(), """--feed=arg --exec 'echo "$1"'"""),
     "failures": (Queue(group="--breaker=off --backoff=1ms"), "--no-check --exec 'echo $$ >&2; exit 1'"),
     "dead-letters": (Queue(group="--breaker=off"), "--no-check --exec 'echo $$ >&2; exit 100'")})
 def worker(lab: Lab, option: tuple[Queue, str], n: int) -> None:
     topic, arguments = fill(lab, option[0], n), shlex.split(option[1])
-    command = [] if "--exec" in arguments else ["--exec", 'echo "$1"']
+    command = [] if "--exec" in arguments else ["--exec", "echo"]
     with lab.measure():
         lab.run("drmq-recv", topic, "-g", topic, f"--count={n}", "--parallel=4", *command, *arguments)
