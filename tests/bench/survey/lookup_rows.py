@@ -64,21 +64,22 @@ def ask_kafka(lab: Lab, key: int, version: int, bodies: list[bytes]) -> list[byt
 
 
 def commit_for_groups(lab: Lab, n: int) -> str:
-    """Returns the name of the first of `n` new groups, which each have offsets in 12 partitions."""
+    """Returns a new topic, in whose 12 partitions the `n` groups TOPIC-0, TOPIC-1 and so on have offsets."""
     topic = create(lab, Queue(topic="--partitions=12"))
     offsets = struct.pack(">ihqi", -1, 0, -1, 1) + string(topic) + struct.pack(">i", 12) + b"".join(
         struct.pack(">iqh", partition, 0, 0) for partition in range(12))
     responses = ask_kafka(lab, 8, 2, [string(f"{topic}-{i}") + offsets for i in range(n)])
     assert all(response[-2:] == b"\0\0" for response in responses), "A commit has failed"
-    return f"{topic}-0"
+    return topic
 
 
 def look_up_group(ask: Callable[[Lab, str], object]) -> Callable[[Lab, int, int], None]:
     def case(lab: Lab, factor: int, n: int) -> None:
-        group = commit_for_groups(lab, factor * n)
+        topic = commit_for_groups(lab, factor * n)
         with lab.measure():
             for _ in range(REPEATS):
-                ask(lab, group)
+                ask(lab, f"{topic}-0")
+        lab.run("drmqctl", "topics", "delete", topic, "--yes")  # or its offsets would count in the next case
     return case
 
 
