@@ -230,15 +230,16 @@ static int add_message(struct tallies *t, json_t *group, const struct error_kind
                 t->all + integer_of(group, "messages"), kind, /* task= */ "", /* time_ms= */ 0);
 }
 
-static json_t *messages_to_json(const struct error_tally *t) {
+static json_t *messages_to_json(struct error_tally *t) {
         json_auto_t *list = json_array();
 
+        error_tally_finish(t);
         for (const struct error_row *row = t->rows; row < t->rows + t->n_rows; row++)
                 /* clang-format off */
                 if (json_array_append_new(list, json_pack(
-                                "{ss ss ss? sb sI}",
-                                "kind", row->id,
-                                "pattern", row->pattern_id,
+                                "{ss? ss? ss? sb sI}",
+                                "kind", row->id[0] ? row->id : nullptr,
+                                "pattern", row->id[0] ? row->pattern_id : nullptr,
                                 "error", row->line[0] ? row->line : nullptr,
                                 "varies", row->varies,
                                 "count", (json_int_t) row->n)) < 0)

@@ -90,7 +90,7 @@ static int find_offsets(struct http_request *q, drmq_client *c, uint64_t **ret, 
         r = drmq_topic_offsets(c, q->topic, DRMQ_FROM_TIME, ms, &infos, ret_n);
         if (r < 0)
                 return r;
-        *ret = new (uint64_t, *ret_n);
+        *ret = new(uint64_t, *ret_n);
         if (!*ret)
                 return -ENOMEM;
         for (size_t i = 0; i < *ret_n; i++)

@@ -138,21 +138,23 @@ static int row_compare(const void *a, const void *b) {
 }
 
 /* Adds the rows of all kinds, the largest first. Return: 0; -ENOMEM. */
-static int output_tally(struct output *o, const struct tally *t) {
+static int output_tally(struct output *o, struct tally *t) {
         _cleanup_(mem_freep) struct listed_row *all =
-                new(struct listed_row, t->n_kinds * TALLY_ROWS_MAX + 1);
+                new(struct listed_row, t->n_kinds * (TALLY_ROWS_SHOWN + 1) + 1);
         size_t n = 0;
 
         if (!all || t->lacks_memory)
                 return -ENOMEM;
-        for (const struct error_tally *k = t->kinds; k < t->kinds + t->n_kinds; k++)
+        for (struct error_tally *k = t->kinds; k < t->kinds + t->n_kinds; k++) {
+                error_tally_finish(k);
                 for (size_t i = 0; i < k->n_rows; i++)
                         all[n++] = (struct listed_row){ &k->kind, k->rows + i };
+        }
         qsort(all, n, sizeof(*all), row_compare);
         for (size_t i = 0; i < n; i++) {
                 const struct error_row *row = all[i].row;
 
-                output_text(o, row->id);
+                output_text(o, row->id[0] ? row->id : NULL);
                 output_number(o, row->n);
                 output_time(o, row->first_ms);
                 output_time(o, row->last_ms);

@@ -3,7 +3,7 @@
 
 /*
  * Counts the failures of one kind by their messages, in bounded memory. A pattern with too many messages becomes one
- * row, and so does a kind with too many rows.
+ * row. The failures for which there is no row are counted in a last row without an id.
  *
  * I1  As a filter, the id of a row selects exactly those of the added failures that the row counts.
  */
@@ -11,7 +11,8 @@
 #include "dlq/error-kind.h"
 
 constexpr size_t TALLY_PATTERN_ROWS_MAX = 5;
-constexpr size_t TALLY_ROWS_MAX = 50;
+constexpr size_t TALLY_ROWS_MAX = 256;
+constexpr size_t TALLY_ROWS_SHOWN = 20;
 
 struct error_row {
         char id[ERROR_KIND_DIGITS + 1], pattern_id[ERROR_KIND_DIGITS + 1];
@@ -34,3 +35,6 @@ int error_tally_add(struct error_tally *t,
                     const struct error_kind *kind,
                     const char *task,
                     int64_t time_ms);
+/* Sorts the rows by their counts, and moves all but the first TALLY_ROWS_SHOWN into the row without an id. Add nothing
+ * afterwards. */
+void error_tally_finish(struct error_tally *t);

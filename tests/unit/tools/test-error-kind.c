@@ -82,7 +82,8 @@ TEST(each_row_is_one_pattern) {
 TEST(a_row_selects_what_it_counts) {
         static const unsigned sizes[][3] = {
                 /* hosts, orders, rows */
-                { 2, 1, 2 }, { 2, 5, 10 }, { 2, 6, 2 }, { 8, 1000, 8 }, { 51, 1, 1 },
+                { 2, 1, 2 },   { 2, 5, 10 },  { 2, 6, 2 },     { 8, 1000, 8 },
+                { 21, 1, 21 }, { 51, 1, 21 }, { 5000, 9, 21 },
         };
         unsigned short seed[3] = { 4, 5, 6 };
 
@@ -104,6 +105,7 @@ TEST(a_row_selects_what_it_counts) {
                         kind = kind_of(texts[k]);
                         ASSERT_EQ(error_tally_add(&t, &kind, "", 0), 0);
                 }
+                error_tally_finish(&t);
                 ASSERT_EQ(t.n_rows, sizes[i][2]);
                 for (const struct error_row *row = t.rows; row < t.rows + t.n_rows; row++) {
                         const struct failure_filter filter = { .kind = row->id };
@@ -116,8 +118,8 @@ TEST(a_row_selects_what_it_counts) {
 
                                 n += failure_filter_matches(&filter, &job, "", 0);
                         }
-                        ASSERT_EQ(n, row->n);
-                        n_counted += n;
+                        ASSERT_EQ(n, row->id[0] ? row->n : 0);
+                        n_counted += row->n;
                 }
                 ASSERT_EQ(n_counted, ELEMENTSOF(texts));
         }

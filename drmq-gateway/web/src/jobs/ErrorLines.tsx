@@ -9,25 +9,25 @@ const SHOWN_MAX = 100;
 interface Props {
   messages: ErrorMessage[];
   /** Makes each message a link. */
-  linkOf?: (message: ErrorMessage) => string;
-  actionsOf?: (message: ErrorMessage) => ReactNode;
+  linkOf?: (kind: string) => string;
+  actionsOf?: (kind: string, jobs: number) => ReactNode;
 }
 
 /** Error messages with the number of jobs that have each. */
 export function ErrorLines({ messages, linkOf, actionsOf }: Props) {
   const [limit, setLimit] = useState(SHOWN_AT_FIRST);
   const others = messages.slice(limit);
-  const rest = `${plural(others.length, "other message")}, of ${plural(sum(others, (message) => message.count), "job")}`;
+  const rest = `the other messages, of ${plural(sum(others, (message) => message.count), "job")}`;
 
   return (
     <div className="error-lines">
-      {messages.slice(0, limit).map((message, i) => {
-        const text = message.error ?? "No error was reported.";
+      {messages.slice(0, limit).map(({ kind, error, count, varies }, i) => {
+        const text = kind ? (error ?? "No error was reported.") : `Rarer messages, such as: ${error ?? "none"}`;
         return (
-          <div key={linkOf ? message.kind : i} className="error-line" role="group" aria-label={text} data-key={message.kind}>
-            {linkOf ? <a href={linkOf(message)}>{text}</a> : <span>{text}</span>}
-            <small>{plural(message.count, "job")}{message.varies && ", whose messages vary"}</small>
-            {actionsOf?.(message)}
+          <div key={(linkOf && kind) ?? i} className="error-line" role="group" aria-label={text} data-key={kind}>
+            {linkOf && kind ? <a href={linkOf(kind)}>{text}</a> : <span>{text}</span>}
+            <small>{plural(count, "job")}{kind && varies && ", whose messages vary"}</small>
+            {kind && actionsOf?.(kind, count)}
           </div>
         );
       })}

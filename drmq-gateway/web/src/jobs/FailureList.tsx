@@ -95,8 +95,8 @@ export function FailureList({ queues, onChange }: { queues: QueueRow[]; onChange
         {!only && (
           <ErrorLines
             messages={messages}
-            linkOf={(message) => viewLink(messages.length > 1 ? "failures" : "list", { ...scope, kind: message.kind })}
-            actionsOf={(message) => state === "dead" && messages.length > 1 && sweepButtons([{ topic, group }], count(message.count), message.kind, true)}
+            linkOf={(part) => viewLink(messages.length > 1 ? "failures" : "list", { ...scope, kind: part })}
+            actionsOf={(part, n) => state === "dead" && messages.length > 1 && sweepButtons([{ topic, group }], count(n), part, true)}
           />
         )}
         {!only && place && <small>Raised in <bdi>{place}</bdi></small>}

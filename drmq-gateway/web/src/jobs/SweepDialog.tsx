@@ -9,7 +9,7 @@ import { errorText, useQuery } from "../hooks";
 import type { Responses, Schemas } from "../openapi";
 import type { Change, Queue } from "./api";
 import { ErrorLines } from "./ErrorLines";
-import { loadFailures } from "./failures";
+import { byCount, loadFailures } from "./failures";
 import { fromEach, queueKey } from "./queues";
 
 /** Retries or deletes the dead letters that match a filter. */
@@ -28,7 +28,7 @@ async function countLetters({ verb, queues, filter }: Sweep, signal: AbortSignal
   const { task = "", error, kind, since = "", until = "" } = filter;
   const starts = counted.rows.filter((part) => part.count > 0).map(({ topic, group }) => ({ topic, group }));
   const { rows, problem, next } = await loadFailures({ topic: "", group: "", state: "dead", task, error, kind, since: String(since), until: String(until), starts }, signal);
-  const messages = rows.flatMap((row) => row.messages).sort((a, b) => b.count - a.count);
+  const messages = rows.flatMap((row) => row.messages).sort(byCount);
   return { rows: counted.rows, problem: counted.problem || problem, messages, hasMoreMessages: next.length > 0 };
 }
 

@@ -12,20 +12,23 @@ export type Failure = Queue & Omit<FailureGroup, "task"> & { tasks: Map<string, 
 
 export type ErrorMessage = FailureGroup["messages"][number];
 
+/** The rows without a kind, which count the rare messages, come last. */
+export const byCount = (a: ErrorMessage, b: ErrorMessage) => Number(!a.kind) - Number(!b.kind) || b.count - a.count;
+
 /**
- * Adds up the messages of one kind from several tasks and requests, the most frequent first. If one of those has put a
- * pattern or the whole kind into one row, that row takes the others' too, so that its count is what its id selects.
+ * Adds up the messages of one kind from several tasks and requests. If one of those has put a
+ * pattern into one row, that row takes the others' too, so that its count is what its id selects.
  */
-function addUp(kind: string, messages: ErrorMessage[]): ErrorMessage[] {
+function addUp(messages: ErrorMessage[]): ErrorMessage[] {
   const ids = new Set(messages.map((message) => message.kind));
-  const rows = new Map<string, ErrorMessage>();
+  const rows = new Map<string | null, ErrorMessage>();
 
   for (const message of messages) {
-    const id = [kind, message.pattern].find((wider) => ids.has(wider)) ?? message.kind;
+    const id = ids.has(message.pattern) ? message.pattern : message.kind;
     const row = rows.get(id) ?? { ...message, kind: id, count: 0 };
     rows.set(id, { ...row, count: row.count + message.count, varies: row.varies || id !== message.kind });
   }
-  return [...rows.values()].sort((a, b) => b.count - a.count);
+  return [...rows.values()].sort(byCount);
 }
 
 function merge(kinds: Map<string, Failure>, queue: Queue, { task, ...part }: FailureGroup) {
@@ -51,7 +54,7 @@ export async function loadFailures({ starts, ...query }: JobQuery & { starts: St
       cursor = page.next_cursor ?? undefined;
     }
     if (cursor) next.push({ topic, group, cursor });
-    return [...kinds.values()].map((failure) => ({ ...failure, messages: addUp(failure.kind, failure.messages) }));
+    return [...kinds.values()].map((failure) => ({ ...failure, messages: addUp(failure.messages) }));
   });
   return { rows: rows.sort((a, b) => b.count - a.count), problem, next };
 }
