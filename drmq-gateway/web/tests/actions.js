@@ -144,7 +144,7 @@ async function schedules(page, main, dialog) {
   await region(page, "Needs attention").getByRole("link", { name: /dues .*has failed/ }).click();
   await button(entry(page, "dues"), "Edit").click();
   await shell("drmqctl schedules remove dues");
-  await shows(main, /Nothing matches/);
+  await shows(main, /No schedules/);
   await button(dialog, "Save").click();
   await dialog.getByRole("alert").waitFor();
   await button(dialog, "Cancel").click();

@@ -11,10 +11,12 @@ for (const topic of ["mail", "inbox", "denied"]) {
   await post(`${queue(topic)}/receive`, { consumer_id: "web-1", lease_ms: 600_000, wait_ms: 30_000 });
   await shell(`drmqctl schedules add to-${topic} ${topic} --every 1d; drmqctl schedules run to-${topic}`);
 }
-await shell(`drmq-send audit x; drmq-recv audit -g hidden -e
+await shell(`drmq-recv mail -g other -n 1 --exec 'exit 100' || [ $? = 1 ]
+  drmq-send audit x; drmq-recv audit -g hidden -e
   for user in clerk watcher; do echo "the secret of $user" | drmqctl users add $user --password-file - $([ $user = clerk ] || echo --monitor); done
   for topic in mail audit denied; do drmqctl acl allow clerk read --topic $topic; done
-  drmqctl acl allow clerk write --topic inbox; drmqctl acl allow clerk read --group workers; drmqctl acl add clerk deny read --topic denied
+  drmqctl acl allow clerk write --topic inbox; drmqctl acl allow clerk read --group workers; drmqctl acl allow clerk write --group other
+  drmqctl acl add clerk deny read --topic denied
   drmqctl config set auth.anonymous none`);
 
 await scenario("", async (page) => {
@@ -25,9 +27,9 @@ await scenario("", async (page) => {
   page.on("request", (request) => pending.add(request));
   for (const end of ["requestfinished", "requestfailed"]) page.on(end, (request) => pending.delete(request));
 
-  /** Returns the addresses that were visited, without their filters other than the topic, and the buttons on them. */
+  /** Returns the addresses that were visited, without their filters other than the queue, and the buttons on them. */
   async function crawl(user) {
-    const shape = (href) => `${href.split("?")[0].replace(/\/\d+%3A\d+$/, "")} ${/topic=(\w+)/.exec(href)?.[1] ?? ""}`.trim();
+    const shape = (href) => `${href.split("?")[0].replace(/\/\d+%3A\d+$/, "")} ${/topic=(\w+)/.exec(href)?.[1] ?? ""} ${/group=other/.exec(href) ?? ""}`.trim();
     const [links, buttons] = [new Map([["#/", "#/"]]), new Set()];
 
     await logIn(page, user);

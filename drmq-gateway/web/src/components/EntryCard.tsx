@@ -30,7 +30,7 @@ export function EntryCard<T>({ title, list: { data, error }, text, rank, entry, 
     <Card title={title} hint={hint} actions={<SearchField label="Filter" value={filter} onChange={setFilter} />}>
       <Notice>{error}</Notice>
       {!data && !error && <Empty icon="clock" title="Loading" />}
-      {data && items.length === 0 && (filter ? <Empty icon="search" title="Nothing matches" /> : empty)}
+      {data && items.length === 0 && (data.length > 0 ? <Empty icon="search" title="Nothing matches" /> : empty)}
       <ul className={error ? "stale" : undefined}>{items.slice(0, SHOWN_MAX).map(entry)}</ul>
     </Card>
   );

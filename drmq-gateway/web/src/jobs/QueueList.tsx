@@ -33,7 +33,7 @@ function nameCell({ topic, group, awaited, paused, counts }: QueueRow, seesGroup
   const state = STATES.find(([id]) => counts[id])?.[0];
   return (
     <span title={`Topic ${topic}${group && `, group ${group}`}`}>
-      <a href={group && isReadable({ topic }) ? viewLink("list", { topic, group, state }) : link("topics", topic)}>{topic}</a> {paused && <Badge tone="warn">paused</Badge>} <small>{awaited || (!group && seesGroups) ? "no worker yet" : group || "no group that you may see"}</small>
+      <a href={group && isReadable({ topic, group }) ? viewLink("list", { topic, group, state }) : link("topics", topic)}>{topic}</a> {paused && <Badge tone="warn">paused</Badge>} <small>{awaited || (!group && seesGroups) ? "no worker yet" : group || "no group that you may see"}</small>
     </span>
   );
 }
@@ -41,7 +41,7 @@ function nameCell({ topic, group, awaited, paused, counts }: QueueRow, seesGroup
 function stateColumn([state, title]: [JobState, string]): Column<QueueRow> {
   function cell({ topic, group, counts: { [state]: n } }: QueueRow) {
     const text = n && n >= 1e6 ? compact(n) : count(n);
-    if (n && !isReadable({ topic })) return text;
+    if (n && !isReadable({ topic, group })) return text;
     if (!n || !group) return <span className="muted">{text}</span>;
     return <a className={state === "dead" ? "failed" : undefined} href={viewLink(state === "dead" ? "failures" : "list", { topic, group, state })}>{text}</a>;
   }

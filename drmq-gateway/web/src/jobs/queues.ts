@@ -12,8 +12,8 @@ export interface QueueRow extends Queue, Pick<GroupRow, "members" | "awaited" | 
 }
 
 export const queueKey = ({ topic, group }: Queue) => `${topic}/${group}`;
-/** Without this right, a user sees the counts of a queue, but not its jobs. */
-export const isReadable = ({ topic }: { topic: string }) => may(["read", "topic", topic]);
+/** Without these rights, a user sees the counts of a queue, but not its jobs. */
+export const isReadable = ({ topic, group }: { topic: string; group?: string }) => may(["read", "topic", topic]) && (!group || may(["read", "group", group]));
 export const isChosen = (queue: Queue, { topic, group }: Queue) => (!topic || queue.topic === topic) && (!group || queue.group === group);
 
 export async function listQueues(signal: AbortSignal) {

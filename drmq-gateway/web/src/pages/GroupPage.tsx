@@ -45,7 +45,7 @@ export function GroupPage({ name }: { name: string }) {
   return (
     <>
       <PageHeader title={name} parent={{ title: "Groups", href: link("groups") }} badge={paused.length > 0 && <Badge tone="warn">paused</Badge>}>
-        {queues.some((p) => !denial(["read", "topic", p.topic])) && <a className="button" href={viewLink("list", { group: name })}>Browse jobs</a>}
+        {queues.some((p) => !denial(["read", "topic", p.topic], ["read", "group", name])) && <a className="button" href={viewLink("list", { group: name })}>Browse jobs</a>}
         <PauseButton group={name} action="Resume" topics={topicsOf(paused)} onDone={reload} />
         <PauseButton group={name} action="Pause" topics={topicsOf(queues.filter((p) => !p.paused))} onDone={reload} />
         <ResetButton group={name} topics={topicsOf(group?.partitions ?? [])} onDone={reload} />
