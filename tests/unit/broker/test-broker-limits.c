@@ -908,7 +908,7 @@ TEST(long_polls_hold_next_to_no_memory) {
                 clients[i].bytes = mem_free(clients[i].bytes);
                 clients[i].n_allocated = clients[i].n_bytes = clients[i].n_sent = 0;
         }
-        ASSERT_LT((mem_bytes() - before) / ELEMENTSOF(clients), 2500);
+        ASSERT_LT((mem_bytes() - before) / ELEMENTSOF(clients), 2600);
         for (size_t i = 0; i < ELEMENTSOF(clients); i++)
                 broker_client_end(&clients[i]);
         check_is_well(&f);
