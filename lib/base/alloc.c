@@ -100,6 +100,18 @@ static struct block *kept_pop(struct kept *k, size_t class) {
         return b;
 }
 
+/* A mark alone proves nothing, because libc can hand out a block again with its old content. */
+[[gnu::noinline]] static bool kept_has(const struct kept *k, size_t class, const struct block *b) {
+        uintptr_t at = (uintptr_t) k->small[class];
+
+        while (at != 0 && at != (uintptr_t) b) {
+                const struct block *x = (struct block *) at; /* NOLINT(performance-no-int-to-ptr) */
+
+                at = mix(x, x->link);
+        }
+        return at != 0;
+}
+
 static void kept_clear(struct kept *k) {
         for (size_t class = 0; class < ELEMENTSOF(k->small); class++)
                 while (k->small[class])
@@ -216,7 +228,7 @@ void mem_free_block(void *p) {
                 release(k, p, n_bytes);
                 return;
         }
-        assert(b->mark != mix(b, KEPT_MARK)); /* I4 */
+        assert(b->mark != mix(b, KEPT_MARK) || !kept_has(k, class, b)); /* I4 */
         b->mark = mix(b, KEPT_MARK);
         b->link = mix(b, (uintptr_t) k->small[class]);
         k->small[class] = b;

@@ -220,6 +220,20 @@ static void *reuse_blocks(void *) {
         return nullptr;
 }
 
+TEST(a_block_that_libc_returns_with_its_old_content_can_be_freed) {
+        const size_t before = mem_bytes();
+        void *blocks[1000];
+
+        for (unsigned round = 0; round < 3; round++) {
+                for (size_t i = 0; i < ELEMENTSOF(blocks); i++)
+                        ASSERT_NOT_NULL(blocks[i] = mem_alloc(1));
+                for (size_t i = 0; i < ELEMENTSOF(blocks); i++)
+                        mem_free(blocks[i]);
+                mem_release_kept();
+        }
+        ASSERT_EQ(mem_bytes(), before);
+}
+
 TEST(kept_blocks_are_distinct_and_limited_and_end_with_their_thread) {
         const size_t before = mem_bytes(), used = mallinfo2().uordblks;
         pthread_t thread;
