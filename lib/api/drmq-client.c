@@ -563,18 +563,14 @@ static int on_outer_time(sd_event_source *source, uint64_t usec, void *userdata)
         return drmq_client_dispatch(userdata);
 }
 
-/* Sets the timer before the caller's loop waits. A timer that expires too early is left alone, because most deadlines are
- * cancelled, and moving it takes a system call. */
+/* Sets the timer before the caller's loop waits. */
 static int on_outer_prepare(sd_event_source *, void *userdata) {
         const drmq_client *c = userdata;
         const usec_t deadline_usec = next_deadline(c->shared);
-        uint64_t set_usec;
         int r;
 
-        if (deadline_usec == USEC_INFINITY ||
-            (sd_event_source_get_enabled(c->outer_time, nullptr) > 0 &&
-             sd_event_source_get_time(c->outer_time, &set_usec) >= 0 && set_usec <= deadline_usec))
-                return 0;
+        if (deadline_usec == USEC_INFINITY)
+                return sd_event_source_set_enabled(c->outer_time, SD_EVENT_OFF);
         r = sd_event_source_set_time(c->outer_time, deadline_usec);
         return r < 0 ? r : sd_event_source_set_enabled(c->outer_time, SD_EVENT_ONESHOT);
 }
