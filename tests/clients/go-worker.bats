@@ -115,13 +115,23 @@ TABLE
         job_is a '.state == "running" and .attempts == 1'
         [ ! -e c.1 ]
 
-        drmqctl jobs cancel "$queue" b || [ $? = 7 ]
+        drmqctl jobs cancel "$queue" b
         wait_until test -e c.1
-        grep 'because the job was cancelled' worker.log
+        job_is b '.state == "cancelled" and .attempts == 1'
+        history_is b 'length == 1 and .[0].task == "gate" and .[0].error == "the job was cancelled"'
         touch {a,c}.open
         result_is a '"a"'
         result_is c '"c"'
         history_is a 'length == 1'
+}
+
+@test "a worker counts once, whatever its concurrency" {
+        has_workers() { drmqctl groups list --json | jq -se --arg topic "$queue" "any(.topic == \$topic and .members $1)"; }
+
+        send a gate '"a"'
+        start -concurrency 8
+        wait_until test -e a.1
+        for _ in {1..10}; do has_workers '== 1'; done
 }
 
 @test "a stop lets jobs finish, and returns the others without using an attempt" {

@@ -25,6 +25,7 @@ const (
 	// A task has this long to return after its context is done.
 	graceTime    = 5 * time.Second
 	declineDelay = 30 * time.Second
+	receiveMax   = 1000    // jobs
 	resultMax    = 200_000 // bytes
 	reasonMax    = 1024
 )
@@ -66,28 +67,36 @@ func (w *Worker) Run(ctx context.Context) error {
 		stop()
 	}
 
+	// One receive at a time fills the free slots, because DRMQ counts each waiting receive as a worker.
 	var pool sync.WaitGroup
-	for range w.Concurrency {
-		pool.Go(func() {
-			for receiving.Err() == nil {
-				for _, job := range w.receive() {
-					if receiving.Err() != nil {
-						w.report(job, request{route: "release", fields: fields{}})
-					} else {
-						w.process(running, job)
-					}
+	slots := make(chan struct{}, w.Concurrency)
+	for {
+		slots <- struct{}{} // waits until one is free
+		<-slots
+		if receiving.Err() != nil {
+			break
+		}
+		for _, job := range w.receive(cap(slots) - len(slots)) {
+			slots <- struct{}{}
+			pool.Go(func() {
+				defer func() { <-slots }()
+				if receiving.Err() != nil {
+					w.report(job, request{route: "release", fields: fields{}})
+				} else {
+					w.process(running, job)
 				}
-			}
-		})
+			})
+		}
 	}
 	pool.Wait()
 	return failure
 }
 
-// receive returns at most one job.
-func (w *Worker) receive() []Job {
+// receive returns at most n jobs.
+func (w *Worker) receive(n int) []Job {
 	host, _ := os.Hostname()
 	reply, err := w.Queue.post(request{route: "receive", header: "Drmq-Tasks", fields: fields{
+		"max_messages":   min(n, receiveMax),
 		"wait_ms":        pollTime.Milliseconds(),
 		"lease_ms":       w.Lease.Milliseconds(),
 		"wait_for_topic": true,
@@ -169,6 +178,8 @@ func (w *Worker) attempt(ctx context.Context, job Job) request {
 		r = nack(job, o.err)
 	case cause == errTimeout:
 		r = nack(job, fmt.Errorf("%w after %v: %w", cause, task.timeout, o.err))
+	case cause == errCancelled: // it is not retried, and the history gets the attempt
+		r = nack(job, cause)
 	default:
 		logJob(job, "was interrupted, because %v", cause)
 		return request{route: "release", fields: fields{}}
