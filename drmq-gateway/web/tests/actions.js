@@ -101,12 +101,28 @@ async function jobsAndBatches(page, main) {
   await go(page, "jobs/workers");
   await shows(main, /shop.hang.*running for [1-9]\d* s/s);
   await fitsPhone(page, "running");
+  await go(page, "groups/workers");
+  await shows(region(page, "Members"), /Holds\s+\S+:\d+\s+connected\s+1 message\s*$/);
   await go(page, "jobs/batches");
   await shows(region(page, "Batches"), /shop.charge\s+shop workers\s+failed/);
   await fitsPhone(page, "batch-tasks");
   await link(region(page, "Batches"), "1").click();
   await shows(main, /^(?!.*paid).*shop.charge.*ledger locked/s);
   await fitsPhone(page, "batch-failures");
+
+  // The batch keeps its failure, so the list keeps the job while it is retried.
+  await post(`${queue("shop")}/pause`, {});
+  await shell("drmqctl dlq retry shop --error ledger --yes");
+  await page.reload();
+  await shows(main, /^(?!.*paid).*Retried since: 1 pending.*in retry 1/s);
+  await post(`${queue("shop")}/resume`, {});
+
+  // The group of a queue without a worker does not exist yet.
+  await shell("drmqctl topics create idle --cleanup acked --partitions 1; drmq-send idle --delay 1h later");
+  await go(page, "jobs/list?topic=idle&group=workers&state=delayed");
+  await shows(region(page, "Jobs"), /^(?!.*Run now).*Cancel job/s);
+  await link(page, "0:0").click();
+  await shows(main, /^(?!.*Run now).*0:0\s+delayed/s);
 }
 
 async function schedules(page, main, dialog) {

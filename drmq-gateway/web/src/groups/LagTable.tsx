@@ -43,6 +43,7 @@ export function LagTable({ partitions }: { partitions: GroupPartition[] }) {
           sort: (p: GroupPartition) => p[field] ?? -1,
           cell: (p: GroupPartition) => count(p[field]),
           isNumber: true,
+          width: field === "redelivered" ? "112px" : undefined,
         })),
         { title: "Lag", sort: (p) => p.lag, cell: (p) => <Bar fraction={p.lag / highest} label={count(p.lag)} />, isNumber: true, width: "18%" },
       ]}

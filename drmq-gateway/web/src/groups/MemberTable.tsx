@@ -15,11 +15,29 @@ function state(member: Member) {
   return member.connected ? <Badge tone="good">connected</Badge> : <Badge>not connected</Badge>;
 }
 
+/** The leases of an HTTP worker have members of their own, which are not connected. This adds them to the worker's row. */
+function byWorker(members: Member[]): Member[] {
+  const rows: Member[] = [];
+  const named = new Map<string, Member>();
+
+  for (const member of [...members].sort((a, b) => Number(!a.connected) - Number(!b.connected))) {
+    const row = member.kind === "queue" && !member.connected ? named.get(member.name) : undefined;
+    if (row) {
+      row.leased = (row.leased ?? 0) + (member.leased ?? 0);
+    } else {
+      const copy = { ...member };
+      rows.push(copy);
+      if (member.kind === "queue") named.set(member.name, copy);
+    }
+  }
+  return rows;
+}
+
 export function MemberTable({ members, command }: { members: Member[]; command?: string }) {
   return (
     <Table
       label="Members"
-      rows={members}
+      rows={byWorker(members)}
       rowKey={(member) => `${member.kind}/${member.id}`}
       empty={<Empty icon="groups" title="No members" command={command} />}
       columns={[

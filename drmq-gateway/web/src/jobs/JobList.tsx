@@ -69,7 +69,7 @@ export function JobList({ queues, onChange }: { queues: QueueRow[]; onChange: ()
       <Notice tone="warn">{data?.warning}</Notice>
       {!data && !error && <Empty icon="clock" title={topic && group ? "Loading" : seesGroups ? "No worker has joined such a queue yet" : "No group that you may see has joined such a queue"} />}
       {jobs?.length === 0 && <Empty icon="check" title={next || pages.start ? "No jobs on this page" : `No ${stateTitle.toLowerCase()} jobs${isFiltered(query) ? " match" : ""}`} />}
-      <ul>{jobs?.map((job) => <JobEntry key={job.job} queue={{ topic, group }} job={job} onChange={changed} />)}</ul>
+      <ul>{jobs?.map((job) => <JobEntry key={job.job} queue={{ topic, group: queue?.awaited ? "" : group }} job={job} onChange={changed} />)}</ul>
     </Card>
   );
 }

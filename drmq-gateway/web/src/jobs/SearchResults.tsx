@@ -14,8 +14,8 @@ import { fromEach, isReadable, listQueues } from "./queues";
 async function search(text: string, signal: AbortSignal) {
   const { jobs } = await searchId(text, signal);
   const queues = /^\d+:\d+$/.test(text) ? (await listQueues(signal)).queues.filter(isReadable) : [];
-  const { rows, problem } = await fromEach(queues, ({ topic, group }) =>
-    findJob({ topic, group, job: text }, signal).then(
+  const { rows, problem } = await fromEach(queues, ({ topic, group, awaited }) =>
+    findJob({ topic, group: awaited ? "" : group, job: text }, signal).then(
       (job) => [{ ...job, topic }],
       (error: unknown) => (error instanceof NotFoundError ? [] : Promise.reject(error)),
     ),

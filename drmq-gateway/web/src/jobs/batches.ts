@@ -9,7 +9,8 @@ const REQUESTS_MAX = 20;
 type Batch = { topic: string; batch: string };
 type Result = Awaited<ReturnType<typeof listBatchResults>>["results"][number];
 
-const isFailure = ({ state }: Result) => state !== "pending" && state !== "done";
+/** The batch still counts a job as failed after it was retried by hand. */
+const isFailure = ({ state, retries }: Result) => !!retries || (state !== "pending" && state !== "done");
 
 /** Returns the task of the batch's first job. The history has it once the job's message is gone. */
 export async function loadBatchTask({ topic, batch, group }: Batch & Queue, signal: AbortSignal) {

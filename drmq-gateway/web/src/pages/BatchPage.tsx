@@ -18,7 +18,7 @@ import { bytesText } from "../topics/content";
 import { errorLine } from "../topics/failure";
 
 const PREVIEW_CHARACTERS = 300;
-const STATES = [["", "All"], ["failed", "Failed"]] as const;
+const STATES = [["", "All"], ["failed", "Failed or retried"]] as const;
 
 function retriedText({ pending, succeeded, failed }: { pending: number; succeeded: number; failed: number }) {
   const parts = [succeeded && `${count(succeeded)} succeeded`, pending && `${count(pending)} pending`, failed && `${count(failed)} failed again`];
@@ -49,7 +49,7 @@ export function BatchPage({ topic, batch }: { topic: string; batch: string }) {
           rows={results.data?.results ?? []}
           rowKey={(row) => row.job}
           detail={(row) => row.error && errorLine(bytesText(row.error), row.exit_status !== undefined)}
-          empty={onlyFailed && results.data && <Empty icon="check" title={results.data.next || pages.start ? "No failed job on this page" : "No job of this batch is failed now"} />}
+          empty={onlyFailed && results.data && <Empty icon="check" title={results.data.next || pages.start ? "No failed job on this page" : "No job of this batch has failed"} />}
           columns={[
             { title: "Job", cell: (row) => <a href={jobLink(topic, row.job, data?.group)}>{row.job}</a>, width: "140px" },
             { title: "State", cell: (row) => <><StateBadge state={row.status ?? row.state} /> {row.retries && <small>in retry {row.retries}</small>}</>, width: "180px" },
