@@ -8,6 +8,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include "cli/terminal.h"
 #include "cli/writer.h"
 
 #define KEY_SUSPEND 26 /* Ctrl-Z */
@@ -55,8 +56,17 @@ void screen_measure(struct screen *s) {
         s->n_columns = size.ws_col;
 }
 
+/* A line that is too long ends after a whole word, so that no part of a number passes for the number. */
 static void put_line(const struct screen *s, struct writer *w, const char *line, size_t n) {
-        writer_put(w, line, MIN(n, (size_t) s->n_columns));
+        const char *blank;
+
+        if (terminal_text_fit(line, s->n_columns) >= n) {
+                writer_put(w, line, n);
+                return;
+        }
+        blank = memrchr(line, ' ', terminal_text_fit(line, s->n_columns - 1));
+        writer_put(w, line, blank ? (size_t) (blank + 1 - line) : 0);
+        writer_put_byte(w, '>');
 }
 
 int screen_draw(const struct screen *s, const char *text, const char *footer) {

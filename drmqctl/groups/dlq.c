@@ -12,6 +12,7 @@
 #include "api/topics.h"
 #include "base/map.h"
 #include "base/runs.h"
+#include "base/text/job-result.h"
 #include "base/text/plural.h"
 #include "base/alloc.h"
 #include "base/logging.h"
@@ -146,7 +147,15 @@ static int find_group_names(drmq_client *c, const char *topic, struct group_name
                        : connect_error(c, r, "Cannot find the group of %.249s", topic);
 }
 
-int complete_queue(const struct view *v, char ***args, size_t *n_args) {
+static bool is_queue(drmq_client *c, const char *topic) {
+        const struct drmq_topic_usage *usage;
+        size_t n;
+
+        return drmq_topics_usage(c, topic, &usage, &n) >= 0 &&
+               usage->settings[DRMQ_SETTING_CLEANUP] == DRMQ_CLEANUP_ACKED;
+}
+
+static int complete(const struct view *v, bool may_assume, char ***args, size_t *n_args) {
         static struct group_names groups;
         static char *queue[2];
         char *topic = (*args)[0];
@@ -171,6 +180,9 @@ int complete_queue(const struct view *v, char ***args, size_t *n_args) {
                         topic);
                 return EXIT_USAGE;
         }
+        /* The nodes assume this group until a worker joins the queue. */
+        if (!groups.first[0] && may_assume && is_queue(v->client, topic))
+                strcpy(groups.first, RESULT_GROUP_DEFAULT);
         if (!groups.first[0]) {
                 log_error("Topic %s has no group, because no worker has joined it yet", topic);
                 return EXIT_FAILED;
@@ -180,6 +192,14 @@ int complete_queue(const struct view *v, char ***args, size_t *n_args) {
         *args = queue;
         *n_args = ELEMENTSOF(queue);
         return 0;
+}
+
+int complete_queue(const struct view *v, char ***args, size_t *n_args) {
+        return complete(v, /* may_assume= */ false, args, n_args);
+}
+
+int complete_awaited_queue(const struct view *v, char ***args, size_t *n_args) {
+        return complete(v, /* may_assume= */ true, args, n_args);
 }
 
 /* Whether the only argument of dlq list is a topic. A group of that name comes first. */

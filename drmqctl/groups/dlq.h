@@ -12,6 +12,8 @@ int none_there(const struct view *v, const char *group, const char *topic);
 /* For the arguments "[GROUP] TOPIC": if there is only a topic, puts its only group before it.
  * Return: 0; an exit status or a negative errno, logged. */
 int complete_queue(const struct view *v, char ***args, size_t *n_args);
+/* Like complete_queue(), but it also accepts a queue that no worker has joined. */
+int complete_awaited_queue(const struct view *v, char ***args, size_t *n_args);
 /* The first fills its cell if the bytes are text, the second if they are not. They return false if memory
  * ran out. */
 bool put_bytes(struct output *o, const void *p, size_t n);

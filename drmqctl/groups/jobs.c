@@ -252,7 +252,7 @@ static int jobs_list(char **args, size_t n_args, void *userdata) {
 
         if (listing_init(&l) < 0)
                 return EXIT_USAGE;
-        r = complete_queue(v, &args, &n_args);
+        r = complete_awaited_queue(v, &args, &n_args);
         if (r != 0)
                 return r;
         while (r >= 0 && l.state <= l.last_state && l.n_shown < limit)

@@ -130,13 +130,19 @@ static int
 show_page(const struct view *v, uint64_t limit, struct run_tail *tail, struct run_page *page) {
         const int r = client_list_runs(
                 v->client, &arg_filter, MIN(limit, (uint64_t) RUNS_PAGE_MAX), tail, page);
+        struct output_column columns[ELEMENTSOF(run_columns)];
         _cleanup_(output_freep) struct output *o = NULL;
 
         if (r < 0)
                 return tail && interrupt_count() > 0
                                ? 0
                                : connect_error(v->client, r, "Cannot read the history");
-        if (output_new(run_columns, ELEMENTSOF(run_columns), OUTPUT_ROWS, &o) < 0)
+        /* Each retry by hand begins with attempt 1 again, so a table says which one it was. */
+        memcpy(columns, run_columns, sizeof(columns));
+        for (size_t i = 0; i < page->n && view_is_table(v); i++)
+                if (page->runs[i].n_retries > 0)
+                        columns[ELEMENTSOF(columns) - 1].title = "RETRY";
+        if (output_new(columns, ELEMENTSOF(columns), OUTPUT_ROWS, &o) < 0)
                 return log_oom();
         for (size_t i = 0; i < page->n; i++)
                 put_run(v, o, page->runs + (tail ? page->n - 1 - i : i));

@@ -213,12 +213,14 @@ int client_consult_history(drmq_client *c, const char *topic, struct job_descrip
                 return r == -EPERM ? 0 : MIN(r, 0);
         run = page.runs;
         d->task = d->task ?: run->task;
-        d->attempts = MAX(d->attempts, (uint32_t) run->attempt - (run->end == RUN_SNOOZED));
         if (d->started_ms == 0) {
                 d->worker = run->worker;
                 d->started_ms = time_of(run->started_ms);
                 d->ended_ms = time_of(run->ended_ms);
         }
+        if (d->has_dead_letter) /* it has given the rest */
+                return 1;
+        d->attempts = MAX(d->attempts, (uint32_t) run->attempt - (run->end == RUN_SNOOZED));
         if (run->end != RUN_DONE && run->end != RUN_DEAD)
                 return 0;
         d->state = run_end_names[run->end];
@@ -278,8 +280,9 @@ int client_describe_job(drmq_client *c,
                 ret->state = s.is_done ? "done" : "dead";
         ret->has_dead_letter = streq(ret->state, "dead") && !s.is_letter_deleted;
         /* The brokers keep no record of a job without an id. */
-        if (ret->group && ret->attempts == 0 &&
-            (may_hide_end(ret->state) || streq(ret->state, "done"))) {
+        if (ret->group &&
+            ((ret->has_dead_letter && ret->ended_ms == 0) ||
+             (ret->attempts == 0 && (may_hide_end(ret->state) || streq(ret->state, "done"))))) {
                 r = client_consult_history(c, topic, ret);
                 if (r < 0)
                         return r;

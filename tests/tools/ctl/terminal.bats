@@ -132,6 +132,26 @@ TABLE
         done
 }
 
+@test "jobs list shows a queue that no worker has joined" {
+        drmqctl topics create "$topic" --cleanup acked --partitions 1
+        drmq-send "$topic" now
+        drmq-send "$topic" --delay 1h later
+        [ "$(drmqctl jobs list "$topic" | cut -f 1,2 | xargs)" = '0:0 ready 0:1 delayed' ]
+}
+
+@test "a dead job without an id has its run, and a table numbers its retries" {
+        drmqctl topics create "$topic" --cleanup acked --partitions 1
+        drmq-send "$topic" a
+        fail "$topic" workers 1
+        wait_until has_letters workers "$topic" 1
+        drmqctl jobs show "$topic" 0 --json | jq -e '.state == "dead" and .exit_status == 100 and .worker != null and .end_time != null'
+        drmqctl dlq retry "$topic"
+        fail "$topic" workers 1
+        wait_until has_letters workers "$topic" 1
+        [ "$(drmqctl jobs history "$topic" --table | awk '{ print $NF }' | xargs)" = 'RETRY 1 0' ]
+        [ "$(drmqctl jobs history "$topic" | awk -F '\t' '{ print NF }' | xargs)" = '12 12' ]
+}
+
 @test "the help names drmq-snapshot, and a wrong noun leads to the right one" {
         drmqctl help | grep drmq-snapshot
         run_timeout drmqctl jobs retry mail 17 --yes

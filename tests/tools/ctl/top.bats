@@ -78,6 +78,15 @@ is_about() { # N RATE
         on_terminal "see alone$BATS_TEST_NUMBER +$topic +single +- +3 " 'type q' 'end 0'
 }
 
+@test "a line that is too wide is not cut inside a word" {
+        local long
+
+        printf -v long '%s-%090d' "$topic" 7
+        drmq-send "$long" 1
+        on_terminal 'see \nTOPIC +>\n' 'see \n>\n' 'type q' 'end 0'
+        drmqctl topics delete "$long" --yes
+}
+
 @test "without a terminal: N looks, with a line between them" {
         seq 10 | drmq-send "$topic"
         run_timeout drmqctl top -n 2 --interval 100ms
