@@ -117,6 +117,20 @@ async function jobsAndBatches(page, main) {
   await shows(main, /^(?!.*paid).*Retried since: 1 pending.*in retry 1/s);
   await post(`${queue("shop")}/resume`, {});
 
+  // Its page numbers the retry, and offers no further one once the dead letter is deleted.
+  await region(page, "Jobs").getByRole("link").click();
+  await shows(region(page, "Attempts"), /Attempt 1 of retry 1\s+dead.*Attempt 1\s+dead/s);
+  await act(page, main, "Delete");
+  await page.reload();
+  await shows(main, /Its dead letter was deleted/);
+  assert.equal(await button(page, "Retry").count(), 0);
+
+  await go(page, "jobs/workers");
+  await link(page, "shop.hang").click();
+  await act(page, main, "Cancel job");
+  await shows(main, /cancelled: its worker is told to stop/);
+  await shows(region(page, "Attempts"), /Attempt 1.*cancelled while it was running/s);
+
   // The group of a queue without a worker does not exist yet.
   await shell("drmqctl topics create idle --cleanup acked --partitions 1; drmq-send idle --delay 1h later");
   await go(page, "jobs/list?topic=idle&group=workers&state=delayed");
