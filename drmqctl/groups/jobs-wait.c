@@ -351,17 +351,24 @@ static int examine_job(struct wait *w, struct named_job *j, struct outcome *x) {
 static int poll_job(struct wait *w, struct named_job *j, struct outcome *x) {
         for (;;) {
                 const uint64_t offset = j->position.offset;
-                struct job_description d;
+                struct drmq_topic_info *t;
                 int r = examine_job(w, j, x);
 
                 if (r <= 0 || !j->is_found || (x->reported == RESULT_DONE && !arg_group))
                         return r;
-                r = client_describe_job(w->view->client, w->topic, arg_group, j->position, &d);
+                r = client_find_topic(w->view->client, w->topic, &t);
                 if (r < 0)
                         return r;
-                if (d.position.offset == offset)
+                if (t->partitions[0].id != w->topic_id)
+                        continue; /* examine_job() reports the deletion */
+                r = client_follow_job(w->view->client,
+                                      t->partitions + j->position.partition,
+                                      arg_group,
+                                      &j->position.offset);
+                if (r < 0)
+                        return r;
+                if (j->position.offset == offset)
                         return 1;
-                j->position = d.position;
         }
 }
 
