@@ -279,13 +279,13 @@ has_messages() { # TOPIC N
 
 @test "the library keeps nothing between clients" {
         # What may be written to after the start: counts of memory and the fault injection of the tests, which are atomic;
-        # tables of CRC-32C and the paths of a portable archive, made once; the meter of the codecs, which only the gateway sets in its own copy; and what the compiler brings along.
+        # tables of CRC-32C, the key of the threads' freed blocks and the paths of a portable archive, made once; the meter of the codecs, which only the gateway sets in its own copy; and what the compiler brings along.
         readelf -SW "$so" | sed -n 's/^ *\[ *\([0-9]*\)\] \.\(data\|bss\|tdata\|tbss\) .*/\1/p' >sections
         readelf -sW "$so" | awk 'NR == FNR { writable[$1]; next } $4 == "OBJECT" && $7 in writable { print $8 }' sections - |
                 sed 's/\.[0-9]*$//' | sort -u >found
         grep -qx n_bytes_held found # or there is nothing to see here
         printf '%s\n' __TMC_END__ __dso_handle __cpu_features2 __cpu_model completed fail_countdown fail_fired n_bytes_held tables tables_made \
-                meter meter_userdata paths paths_once provider_path zones_path |
+                kept_key may_keep meter meter_userdata paths paths_once provider_path zones_path |
                 sort | comm -13 - found | diff /dev/null -
 }
 
