@@ -58,8 +58,9 @@ member_lags() { at_least "$(member "$1" "$2" "$3")" "$4"; } # LEADER NODE WHAT A
         cluster_until 10 member_lags "$leader" "$follower" lag_seconds 1
         before=$(member "$leader" "$follower" lag_seconds)
         cluster_until 10 member_lags "$leader" "$follower" lag_seconds "$(awk -v b="$before" 'BEGIN { print b + 1 }')"
-        # What is on its way is bounded, whatever it lags.
-        at_least "$(metric "$leader" '.name == "drmq_member_window_limit_bytes"')" "$(member "$leader" "$follower" inflight_bytes)"
+        # What is on its way is bounded, whatever it lags. The last append can exceed the window.
+        window=$(metric "$leader" '.name == "drmq_member_window_limit_bytes"')
+        at_least "$((window + (1 << 20)))" "$(member "$leader" "$follower" inflight_bytes)"
         cluster_until 10 is_gone "$leader" "$follower"
         # The same in words.
         drmqctl shards --json | jq -se "any(.[]; .shard == 1 and .node == $follower and .lag_bytes >= 4000000 and .lag_entries > 0 and .lag_usec > 1000000)"
