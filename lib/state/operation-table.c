@@ -80,6 +80,8 @@ static const struct operation_type policy_rows[] = {
                 .text = "delete what expired up to ", .describe = text_of_time },
         [POLICY_OP_KEEP_EXPIRY] = { 13, policy_apply_keep_expiry,
                 .text = "keep expiry times in checkpoints" },
+        [POLICY_OP_KEEP_ENDS] = { 15, policy_apply_keep_ends,
+                .text = "keep the ends of expiring jobs in checkpoints" },
         [POLICY_OP_COMPACT] = { 6, horizons_apply, .text = "compact keys up to here" },
         [POLICY_OP_COMPACT_ONE] = { 15, horizons_apply, { ULEB(partition_id) },
                 .text = "compact the keys of {partition} up to here" },

@@ -108,7 +108,7 @@ operation_apply_fn replacements_apply;
 operation_apply_fn cold_apply_delete;
 operation_apply_fn run_history_apply_shares;
 operation_apply_fn run_history_apply_limits, run_history_apply_reports, job_id_texts_apply;
-operation_apply_fn policy_apply_keep_expiry, policy_apply_forget;
+operation_apply_fn policy_apply_keep_expiry, policy_apply_keep_ends, policy_apply_forget;
 operation_apply_fn policies_enable, policy_apply_topic, policy_apply_partition, policy_apply_trim,
         policy_apply_acked, policy_apply_expire, horizons_apply, topic_configs_apply, keys_apply,
         key_window_apply, schedule_apply, schedule_apply_status, schedule_apply_skips,

@@ -110,6 +110,7 @@ static const struct section sections[] = {
         { 197, group_running_is_used, group_running_encode, group_running_decode },
         { 198, roles_are_used, roles_encode, roles_decode },
         { 199, deletions_are_used, deletions_encode, deletions_decode },
+        { 214, expiring_ends_are_used, expiring_ends_encode, expiring_ends_decode },
         { 0 },
 };
 

@@ -149,6 +149,14 @@ def expiry_times(t: str) -> Probe:
 
 
 @kind
+def expired_jobs(t: str) -> Probe:
+    sh(f"drmq-send {t} --ttl 1ms first; drmq-send {t} second")
+    until(lambda: ctl(f"topics describe {t}")[0]["live_messages"] == 1)
+    sh(f"drmq-recv {t} -g {t} -n 1")
+    return fields(f"jobs show {t} 0:0", "state", "expired")
+
+
+@kind
 def priorities(t: str) -> Probe:
     sh(f"drmq-send {t} low; drmq-send {t} --priority 3 first {{1..99}}; drmq-recv {t} -g {t} -n 1")
     return lambda: sh(f"drmq-recv {t} -g {t}$$ -n 1") == "first"
@@ -474,7 +482,7 @@ def sections_of(checkpoint: bytes) -> set[int]:
             for _ in range(number()):
                 tags.append(number())
                 stream.seek(number(), io.SEEK_CUR)
-            if stream.tell() == len(body) and tags == sorted(set(tags)) and max(tags, default=200) < 200:
+            if stream.tell() == len(body) and tags == sorted(set(tags)) and max(tags, default=256) < 256:
                 return set(tags)
     return set()
 

@@ -281,6 +281,7 @@ def cancellations_and_retries(w: World) -> None:
     w.cancel(queue, w.send(queue, "cancelled", id="cancelled"))
     w.cancel(queue, w.send(queue, "anonymous"))
     w.send(queue, "expired", id="expired", expires=True)
+    w.send(queue, "expired without an id", expires=True)
     for name, id in ("stopped", None), ("stopped by id", "stopped"):
         w.send(queue, name, id=id)
         job = w.take(queue, "ben")
@@ -361,9 +362,15 @@ def restart(w: World) -> None:
         [partition] = w.tool("topics", "describe", "ends")[0]["partitions"]
         return bool(partition["first_offset"] == partition["next_offset"])
 
+    def indexes(name: str) -> dict[int, int]:
+        return {row["shard"]: row[name] for row in w.tool("status")[0]["shards"]}
+
     waiting.until(is_deleted, LIMIT)
+    applied = indexes("applied_index")
     w.cluster.stop(*NODES, kill=False)
     w.cluster.start(*NODES)
+    saved = indexes("checkpoint_index")
+    require(all(saved[shard] >= applied[shard] for shard in applied), f"The checkpoints {saved} are before {applied}")
     w.compare(*w.queues[:2])
 
 

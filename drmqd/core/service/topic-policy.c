@@ -167,14 +167,19 @@ enum drmq_error policy_check_batch(struct request *r,
 void policy_prepare_expiry(struct shard *s) {
         _cleanup_(proposal_freep) struct proposal *p = NULL;
         _cleanup_(byte_writer_done) struct byte_writer w = { 0 };
+        const bool lacks_ends =
+                !s->state->policies.keeps_ends &&
+                s->events->metadata(s->userdata)->cluster.feature_level >= FEATURE_LEVEL_KEEP_ENDS;
 
-        if (s->state->policies.is_enabled && s->state->policies.keeps_expiry)
+        if (s->state->policies.is_enabled && s->state->policies.keeps_expiry && !lacks_ends)
                 return;
 
         /* If an allocation fails, the batch is deleted later, by the horizon of another one. */
         policy_write_enable(&w);
         if (!s->state->policies.keeps_expiry)
                 policy_write_keep_expiry(&w);
+        if (lacks_ends)
+                policy_write_keep_ends(&w);
         p = proposal_new(ENTRY_ADMIN, 0);
         if (p && proposal_take_body(p, &w) >= 0)
                 shard_propose(s, TAKE_PTR(p), shard_append_time_ms(s), NULL, NULL);

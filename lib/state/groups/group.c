@@ -836,8 +836,9 @@ int lease_settle(struct lease *l, const struct group_settle *q, uint64_t n_held,
         job_ids_on_settled(l, q->first, q->last, q->outcome);
         if (q->outcome == OUTCOME_ACK && run_history_add(l, q->first, q->last, RUN_DONE) < 0)
                 return -ENOMEM;
-        if (q->outcome == OUTCOME_ACK)
-                expiring_on_ended(&g->partition->policy.expiring, q->first, q->last);
+        if (q->outcome == OUTCOME_ACK &&
+            expiring_on_ended(&g->partition->policy.expiring, q->first, q->last) < 0)
+                return -ENOMEM;
         m->n_leased -= n_held;
         g->n_leased -= n_held;
         if ((q->outcome >= OUTCOME_RECALL && q->outcome <= OUTCOME_EXPIRE) ||
@@ -903,9 +904,8 @@ static int group_bury(struct group *g, const struct group_settle *q, enum group_
                 r = group_finish(g, q->first, q->last);
         if (q->outcome != OUTCOME_SKIP)
                 *(q->outcome == OUTCOME_BURY ? &g->n_dead : &g->n_lost) += n_held;
-        expiring_on_ended(&g->partition->policy.expiring, q->first, q->last);
         *ret = GROUP_DONE;
-        return r;
+        return r < 0 ? r : expiring_on_ended(&g->partition->policy.expiring, q->first, q->last);
 }
 
 /* Acknowledges a message that waits after delivery @q->delivery or a later one. Returns 0 if there is none. */
@@ -919,8 +919,7 @@ static int group_delete_waiting(struct group *g, const struct group_settle *q) {
             waiting_cut(g, w, q->first, q->last) < 0 || group_finish(g, q->first, q->last) < 0)
                 return -ENOMEM;
         g->n_acked++;
-        expiring_on_ended(&g->partition->policy.expiring, q->first, q->last);
-        return 1;
+        return expiring_on_ended(&g->partition->policy.expiring, q->first, q->last) ?: 1;
 }
 
 /* Returns the run of a message whose lease has run out, if its token is still valid (I4 of queues.h). */

@@ -156,6 +156,10 @@ static int set_position(struct state *s, uint64_t id, struct mirror_group *g) {
         return 0;
 }
 
+static int note_ends(struct group *g) {
+        return expiring_on_mirrored(&g->partition->policy.expiring, g->first_offset, &g->done);
+}
+
 static int set_leases(struct state *s, uint64_t id, const struct mirror_group *want) {
         struct group *g = groups_find(&s->groups, id, want->name);
         const bool has_tokens = g && !(g->flags & GROUP_MIRRORED);
@@ -169,7 +173,8 @@ static int set_leases(struct state *s, uint64_t id, const struct mirror_group *w
         group_touch(&s->groups, g);
         if (want->progress_bytes > 0) {
                 g->n_resets -= !has_tokens; /* users see this count */
-                return group_progress_apply(g, want->progress, want->progress_bytes);
+                return group_progress_apply(g, want->progress, want->progress_bytes)
+                               ?: note_ends(g);
         }
         if (want->n_done > 0)
                 r = group_take_new(g, delays_pending(&s->groups.delays, id));
@@ -179,7 +184,7 @@ static int set_leases(struct state *s, uint64_t id, const struct mirror_group *w
                 if (done.first < done.end)
                         r = group_finish_ready(g, done.first, done.end - 1);
         }
-        return r;
+        return r < 0 ? r : note_ends(g);
 }
 
 /* ---- Partitions ---- */
@@ -210,7 +215,8 @@ static int set_start(struct state *s, struct partition *p, uint64_t offset) {
                         group_reset(g, offset);
                         g->flags = flags;
                 }
-        return partition_trim(s, p, offset, /* n_bytes= */ 0);
+        return expiring_on_mirrored(&p->policy.expiring, offset, /* done= */ nullptr)
+                       ?: partition_trim(s, p, offset, /* n_bytes= */ 0);
 }
 
 int mirror_apply_group_op(struct state *s, struct byte_reader *b) {

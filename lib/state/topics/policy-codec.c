@@ -55,6 +55,10 @@ void policy_write_keep_expiry(struct byte_writer *w) {
         write_op(w, POLICY_OP_KEEP_EXPIRY);
 }
 
+void policy_write_keep_ends(struct byte_writer *w) {
+        write_op(w, POLICY_OP_KEEP_ENDS);
+}
+
 void policy_write_topic(struct byte_writer *w, const char *name, const struct policy *p) {
         write_op(w, POLICY_OP_TOPIC);
         byte_writer_string(w, name);

@@ -602,6 +602,8 @@ int policy_apply_trim(struct state *s, struct operation *op) {
                 s->policies.n_erasures++;
                 s->policies.erased_index = s->index;
                 cold_on_purge(s, p);
+                if (expiring_on_purge(&p->policy.expiring, op->offset, s->time_ms) < 0)
+                        return -ENOMEM;
         }
         return partition_trim(s, p, op->offset, op->n_bytes);
 }

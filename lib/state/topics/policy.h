@@ -71,6 +71,7 @@ enum policy_op {
         POLICY_OP_FINISHED = 88,
         POLICY_OP_KEEP_EXPIRY = 153,
         POLICY_OP_FORGET = 210,
+        POLICY_OP_KEEP_ENDS = 214,
 };
 
 enum cleanup {
@@ -148,6 +149,7 @@ struct partition_policy {
 struct policies {
         bool is_enabled;           /* I1 */
         bool keeps_expiry;         /* state/groups/positions/backlog.h */
+        bool keeps_ends;           /* implies keeps_expiry */
         int64_t expiry_horizon_ms; /* batches that expire at or before this time are deleted */
         int64_t *expiry_times; /* ascending and rounded up: when more batches will have expired */
         size_t n_expiry_times, n_expiry_times_allocated;
@@ -225,6 +227,7 @@ uint64_t partition_bytes_below(const struct partition *p, uint64_t offset);
 
 void policy_write_enable(struct byte_writer *w);
 void policy_write_keep_expiry(struct byte_writer *w);
+void policy_write_keep_ends(struct byte_writer *w);
 void policy_write_topic(struct byte_writer *w, const char *name, const struct policy *p);
 void policy_write_partition(struct byte_writer *w, uint64_t id, const struct policy *p);
 void policy_write_trim(struct byte_writer *w, uint64_t id, uint64_t offset, uint64_t n_bytes);

@@ -317,6 +317,22 @@ serves_store() { # NODE
         stop_drmqd expiry
 }
 
+@test "a checkpoint tells an expired job from those that have ended before their expiry" {
+        local dir job
+
+        dir=$(drmqd_dir ends)
+        mkdir "$dir"
+        tar -C "$dir" -xzf "$golden/expiry-ends/stopped.tar.gz"
+        drmqctl log dump "$dir/data" | grep 'keep the ends of expiring jobs'
+        drmqctl log verify "$dir/data"
+        start_drmqd_as ends
+        for job in 0 1 2 3; do
+                drmqctl -b "unix:$dir/socket" jobs show jobs "0:$job" --json
+        done >shown
+        stop_drmqd ends
+        [ "$(jq -r .state shown | xargs)" = 'gone gone cancelled expired' ]
+}
+
 @test "linked objects and both forms of a published catalog are read" {
         local dir
 

@@ -188,6 +188,87 @@ TEST(a_horizon_from_a_wrong_clock_spares_later_messages) {
         ASSERT_EQ(s->policies.n_expiry_times, 1);
 }
 
+static void apply_plain(struct state *s, void (*write)(struct byte_writer *w)) {
+        struct byte_writer w = {};
+
+        write(&w);
+        ASSERT_OK(try_apply(s, ENTRY_ADMIN, &w));
+}
+
+/* Bit i is set if the job at @first + i is reported as expired. */
+static uint64_t expired_jobs(const struct state *s, uint64_t first) {
+        uint64_t bits = 0;
+
+        for (unsigned i = 0; i < 64 && first + i < state_partition(s, ID)->next_offset; i++)
+                bits |= (uint64_t) partition_job_has_expired(
+                                state_partition(s, ID), first + i, INT64_MAX)
+                        << i;
+        return bits;
+}
+
+TEST(replicas_that_restart_at_different_times_agree_on_the_expired_jobs) {
+        struct state *replicas[] = { acked_state(), acked_state() };
+        struct byte_writer saved[2] = {};
+
+        for (size_t i = 0; i < 2; i++) {
+                struct state *s = replicas[i];
+                struct byte_writer w = {};
+
+                apply_plain(s, policy_write_keep_expiry);
+                join(s, "a");
+                append(s, 2, 1, 5000);
+                ack(s, 1, 0);
+                if (i == 1)
+                        reload(&s);
+                apply_plain(s, policy_write_keep_ends);
+                append(s, 6, 1, 5000);
+                policy_write_purge(&w, ID, 3);
+                ASSERT_OK(try_apply(s, ENTRY_ADMIN, &w));
+                ack(s, 1, 4);
+                ASSERT_OK(jobs_cancel(s, ID, 6));
+                apply_plain(s, policy_write_keep_ends);
+                if (i == 1)
+                        reload(&s);
+                ASSERT_EQ(expired_jobs(s, 0), 0b1010'1000);
+
+                /* Only the latest offsets are remembered. */
+                state_partition(s, ID)->next_offset = EXPIRING_OFFSETS_MAX + 3;
+                append(s, 2, 1, 5000);
+                ASSERT_OK(jobs_cancel(s, ID, EXPIRING_OFFSETS_MAX + 3));
+                if (i == 1)
+                        reload(&s);
+                ASSERT_EQ(expired_jobs(s, 0), 0b1010'0000);
+                ASSERT_EQ(expired_jobs(s, EXPIRING_OFFSETS_MAX + 3), 0b10);
+                ASSERT_OK(state_encode(s, saved + i));
+                state_free(s);
+        }
+        ASSERT_EQ(saved[0].size, saved[1].size);
+        ASSERT_MEM(saved[0].data, saved[1].data, saved[0].size);
+        byte_writer_done(saved);
+        byte_writer_done(saved + 1);
+}
+
+TEST(a_job_that_has_ended_at_the_source_of_a_mirror_does_not_expire) {
+        _cleanup_(state_freep) struct state *s = acked_state();
+        struct byte_writer w = {};
+
+        apply_plain(s, policy_write_keep_ends);
+        append(s, 8, 1, 5000);
+        mirror_write_op(&w, MIRROR_OP_START, ID, 1);
+        ASSERT_OK(try_apply(s, ENTRY_GROUP, &w));
+        ASSERT_EQ(expired_jobs(s, 0), 0b1111'1110);
+        mirror_write_group(&w,
+                           ID,
+                           &(struct mirror_group){ .name = "a",
+                                                   .offset = 2,
+                                                   .has_leases = true,
+                                                   .done = (uint64_t[]){ 4, 6 },
+                                                   .n_done = 2 });
+        ASSERT_OK(try_apply(s, ENTRY_GROUP, &w));
+        reload(&s);
+        ASSERT_EQ(expired_jobs(s, 0), 0b1100'1100);
+}
+
 TEST(random_operations_are_rejected_or_leave_a_valid_state) {
         struct random random;
         unsigned n_valid = 0;

@@ -293,8 +293,7 @@ int jobs_acknowledge(struct group *g, uint64_t offset) {
         if (r < 0 || offset >= g->next_offset || is_done(g, offset))
                 return r;
         g->n_acked++;
-        expiring_on_ended(&g->partition->policy.expiring, offset, offset);
-        return drop(g, offset);
+        return expiring_on_ended(&g->partition->policy.expiring, offset, offset) ?: drop(g, offset);
 }
 
 uint64_t jobs_next_final(const struct group *g, uint64_t offset) {
@@ -334,7 +333,8 @@ int jobs_cancel(struct state *s, uint64_t partition_id, uint64_t offset) {
         if (js->n_marks >= JOB_MARKS_MAX)
                 return GROUP_FULL; /* I3 */
 
-        expiring_on_ended(&p->policy.expiring, offset, offset);
+        if (expiring_on_ended(&p->policy.expiring, offset, offset) < 0)
+                return -ENOMEM;
         steps_on_jobs(s, p, offset, offset + 1);
         s->steps.needs_review |= p->steps != NULL;
         r = mark(js, key, offset);

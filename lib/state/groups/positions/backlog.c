@@ -57,10 +57,14 @@ int expiring_add(struct expiring *e, struct expiring_range batch) {
         return append(e, batch);
 }
 
-void expiring_done(struct expiring *e) {
+static void forget_ends(struct expiring *e) {
         if (e->ended)
                 offsets_done(e->ended);
-        mem_free(e->ended);
+        mem_free(TAKE_PTR(e->ended));
+}
+
+void expiring_done(struct expiring *e) {
+        forget_ends(e);
         mem_free(e->ranges);
         *e = (struct expiring){};
 }
@@ -127,15 +131,109 @@ int expiring_decode(struct state *s, struct byte_reader *b) {
         return 0;
 }
 
-void expiring_on_ended(struct expiring *e, uint64_t first, uint64_t last) {
-        if (e->n == 0 || last < e->ranges[0].first || first >= e->ranges[e->n - 1].end)
-                return;
+/* Each replica knows the ends since its own restart, so all begin again at the next offset. */
+int policy_apply_keep_ends(struct state *s, struct operation *op) {
+        if (s->policies.keeps_ends)
+                return 0;
+        MAP_FOREACH(&s->partitions, n) {
+                struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+
+                forget_ends(&p->policy.expiring);
+                p->policy.expiring.known_from = p->next_offset;
+        }
+        s->policies.keeps_ends = true;
+        return policy_apply_keep_expiry(s, op);
+}
+
+static int ensure_ends(struct expiring *e) {
         if (!e->ended && (e->ended = new (struct offsets, 1)))
                 offsets_init(e->ended);
-        if (!e->ended || offsets_add(e->ended, first, last) < 0)
-                e->known_from = MAX(e->known_from, last + 1);
-        else if (last > EXPIRING_OFFSETS_MAX)
+        return e->ended ? 0 : -ENOMEM;
+}
+
+/* Returns the lowest offset whose end can still matter. It never decreases, so a replica that has more offsets
+ * below it writes the same checkpoints. The partition must have a range. */
+static uint64_t ends_base(const struct partition *p) {
+        const struct expiring *e = &p->policy.expiring;
+        const uint64_t oldest = p->next_offset - MIN(p->next_offset, EXPIRING_OFFSETS_MAX);
+        const uint64_t first = MAX(e->known_from, e->ranges[0].first);
+
+        return MAX(oldest, first);
+}
+
+bool expiring_ends_are_used(const struct state *s) {
+        return s->policies.keeps_ends;
+}
+
+void expiring_ends_encode(const struct state *s, struct byte_writer *w) {
+        MAP_FOREACH(&s->partitions, n) {
+                const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
+                const struct expiring *e = &p->policy.expiring;
+
+                byte_writer_uleb(w, e->known_from);
+                byte_writer_u8(w, e->ended != nullptr);
+                if (e->ended)
+                        offsets_encode(e->ended, ends_base(p), w);
+        }
+}
+
+static int decode_ends(struct partition *p, struct byte_reader *b) {
+        struct expiring *e = &p->policy.expiring;
+        const uint64_t known_from = byte_reader_uleb(b);
+        const uint8_t has_ends = byte_reader_u8(b);
+
+        if (known_from > p->next_offset || has_ends > (e->n > 0))
+                return -EBADMSG;
+        e->known_from = known_from;
+        if (!has_ends)
+                return 0;
+        return ensure_ends(e) ?: offsets_decode(e->ended, ends_base(p), p->next_offset, b);
+}
+
+int expiring_ends_decode(struct state *s, struct byte_reader *b) {
+        if (!s->policies.keeps_expiry)
+                return -EBADMSG;
+        s->policies.keeps_ends = true;
+        MAP_FOREACH(&s->partitions, n) {
+                const int r = decode_ends(CONTAINER_OF(n, struct partition, by_id), b);
+
+                if (r < 0)
+                        return r;
+        }
+        return 0;
+}
+
+int expiring_on_ended(struct expiring *e, uint64_t first, uint64_t last) {
+        if (e->n == 0 || last < e->ranges[0].first || first >= e->ranges[e->n - 1].end)
+                return 0;
+        last = MIN(last, e->ranges[e->n - 1].end - 1);
+        if (ensure_ends(e) < 0 || offsets_add(e->ended, first, last) < 0)
+                return -ENOMEM;
+        if (last > EXPIRING_OFFSETS_MAX)
                 offsets_drop(e->ended, last - EXPIRING_OFFSETS_MAX);
+        return 0;
+}
+
+int expiring_on_purge(struct expiring *e, uint64_t end, int64_t now_ms) {
+        for (size_t i = 0; i < e->n && e->ranges[i].first < end; i++) {
+                const struct expiring_range *r = e->ranges + i;
+
+                if (r->at_ms > now_ms && expiring_on_ended(e, r->first, MIN(r->end, end) - 1) < 0)
+                        return -ENOMEM;
+        }
+        return 0;
+}
+
+int expiring_on_mirrored(struct expiring *e, uint64_t end, struct offsets *done) {
+        int r = end > 0 ? expiring_on_ended(e, 0, end - 1) : 0;
+
+        if (!done || e->n == 0)
+                return r;
+        for (uint64_t first; r >= 0 && (first = offsets_next(done, end)) != UINT64_MAX;) {
+                end = offsets_next_gap(done, first);
+                r = expiring_on_ended(e, first, end - 1);
+        }
+        return r;
 }
 
 bool partition_job_has_expired(const struct partition *p, uint64_t offset, int64_t now_ms) {
