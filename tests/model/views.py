@@ -233,7 +233,7 @@ def before_the_first_worker(w: World) -> None:
         w.compare()
         for _ in range(40):  # longer than a poll and its rest
             w.compare_groups("HTTP", w.over_http())
-            time.sleep(0.04)
+            waiting.let_time_pass(0.04, "the worker must count during its poll and its rest")
     w.pause(queue, False)
 
     # Without a guess, the pause is for the first group that comes.
