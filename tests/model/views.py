@@ -362,15 +362,21 @@ def restart(w: World) -> None:
         [partition] = w.tool("topics", "describe", "ends")[0]["partitions"]
         return bool(partition["first_offset"] == partition["next_offset"])
 
-    def indexes(name: str) -> dict[int, int]:
-        return {row["shard"]: row[name] for row in w.tool("status")[0]["shards"]}
+    def indexes(node: str, name: str) -> dict[int, int]:
+        return {row["shard"]: row[name] for row in w.tool("status", node=node)[0]["shards"]}
 
     waiting.until(is_deleted, LIMIT)
-    applied = indexes("applied_index")
+    # If all nodes stop at once, a leader can lose its quorum before it has written a checkpoint.
+    for node in NODES:
+        applied = indexes(node, "applied_index")
+        w.cluster.stop(node, kill=False)
+        w.cluster.start(node)
+        socket = f"--brokers=unix:{w.cluster.directory}/{node}.socket"
+        waiting.until(lambda: w.cluster.tool(None, "drmqctl", "status", socket).returncode == 0, LIMIT)
+        saved = indexes(node, "checkpoint_index")
+        require(all(saved[shard] >= applied[shard] for shard in applied), f"Checkpoints {saved} precede {applied}")
     w.cluster.stop(*NODES, kill=False)
     w.cluster.start(*NODES)
-    saved = indexes("checkpoint_index")
-    require(all(saved[shard] >= applied[shard] for shard in applied), f"The checkpoints {saved} are before {applied}")
     w.compare(*w.queues[:2])
 
 
