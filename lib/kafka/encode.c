@@ -62,7 +62,7 @@ write_bytes(struct encoder *e, const void *p, size_t n, bool is_nullable, size_t
 static void write_string(struct encoder *e, const char *s, bool is_nullable) {
         size_t n = s ? strlen(s) : 0;
 
-        if (n == 0 || !memchr(s, KAFKA_NUL[0], n)) {
+        if (n == 0 || !strchr(s, KAFKA_NUL[0])) {
                 write_bytes(e, s, n, is_nullable, 2);
                 return;
         }

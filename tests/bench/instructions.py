@@ -100,7 +100,7 @@ def start_queue(lab: Counter) -> None:
 
 
 def job(lab: Counter) -> None:
-    """A send, a receive and an acknowledgement over HTTP, one after another. The timers of a busy machine add to the count."""
+    """A send, a receive and an acknowledgement over HTTP, in turn. The timers of a busy machine add to the count."""
     def work(n: int) -> None:
         for _ in range(n):
             lab.call("POST", "/topics/t/produce", {"value": VALUE})

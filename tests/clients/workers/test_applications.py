@@ -386,8 +386,10 @@ def test_counts(shop):
     ctl("topics alter tasks --partitions 3")  # no worker joins the added ones
     for partition in "0", "1", "2", "2":
         subprocess.run(["drmq-send", "tasks", "--partition", partition, "job"], check=True, timeout=60)
-    assert "warning" not in queue._request("GET", "/consumer-groups/workers")
-    assert counts() == {"ready": 9, "delayed": 1, "running": 4, "retrying": 2, "dead": 3}
+    wanted = {"ready": 9, "delayed": 1, "running": 4, "retrying": 2, "dead": 3}
+    assert counts() == wanted
+    until(lambda: "warning" not in queue._request("GET", "/consumer-groups/workers"))  # the group's sums have them
+    assert counts() == wanted
     assert shop.evaluate(*ping) is True
     shop.log_in("sender", "read,write --topic tasks")
     assert "GatewayError" in counts()

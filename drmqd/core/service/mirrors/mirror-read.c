@@ -358,7 +358,8 @@ void handle_mirror_read(struct request *r) {
         x.with_progress = q->with_progress;
         all = keep(&x, new (Drmq__Proto__MirrorPartition, q->n_partition_id), 0);
         response.partition = keep(&x, new (Drmq__Proto__MirrorPartition *, q->n_partition_id), 0);
-        for (size_t i = 0; !x.has_failed && x.n_bytes < READ_BYTES && i < q->n_partition_id; i++) {
+        for (size_t i = 0; all && !x.has_failed && x.n_bytes < READ_BYTES && i < q->n_partition_id;
+             i++) {
                 Drmq__Proto__MirrorPartition *p = x.partition = all + i;
 
                 drmq__proto__mirror_partition__init(p);

@@ -130,7 +130,7 @@ int64_t group_first_retry_ms(struct group *g, int64_t now_ms) {
 
                         w = n ? CONTAINER_OF(n, struct waiting, in_state) : nullptr;
                 }
-                if (waiting_is_retry(w))
+                if (w && waiting_is_retry(w))
                         due_ms = MIN(due_ms, w->due_ms);
         }
         return due_ms;
