@@ -359,7 +359,7 @@ void each_uncommitted(
         const struct broker *b,
         const struct shard *s,
         const char *only,
-        void (*visit)(const char *group, const struct partition *p, bool is_kafka, void *userdata),
+        void (*visit)(const char *group, uint64_t partition_id, bool is_kafka, void *userdata),
         void *userdata) {
         uint64_t offset;
 
@@ -372,11 +372,14 @@ void each_uncommitted(
                 MAP_FOREACH(&g->partitions, i) {
                         const struct ordered_partition *owned =
                                 CONTAINER_OF(i, struct ordered_partition, by_id);
-                        const struct partition *p = state_partition(s->state, owned->id);
+                        const struct topic_partition *tp =
+                                state_topic_partition(broker_metadata_state(b), owned->id);
 
-                        if (p && !state_position(s->state, g->name, p->id, &offset) &&
-                            !groups_find(&s->state->groups, p->id, g->name))
-                                visit(g->name, p, owned->owner->details.data, userdata);
+                        /* A shard has no state for a partition until its first message. */
+                        if (tp && broker_shard_of(b, tp) == s->number &&
+                            !state_position(s->state, g->name, owned->id, &offset) &&
+                            !groups_find(&s->state->groups, owned->id, g->name))
+                                visit(g->name, owned->id, owned->owner->details.data, userdata);
                 }
         }
 }

@@ -46,5 +46,5 @@ void each_uncommitted(
         const struct broker *b,
         const struct shard *s,
         const char *only,
-        void (*visit)(const char *group, const struct partition *p, bool is_kafka, void *userdata),
+        void (*visit)(const char *group, uint64_t partition_id, bool is_kafka, void *userdata),
         void *userdata);

@@ -435,18 +435,15 @@ listing_add_position(struct listing *l, const char *group, uint64_t partition_id
         return row;
 }
 
-static void listing_add_uncommitted(const char *group,
-                                    const struct partition *p,
-                                    bool is_kafka,
-                                    void *userdata) {
+static void
+listing_add_uncommitted(const char *group, uint64_t partition_id, bool is_kafka, void *userdata) {
         struct listing *l = userdata;
+        const struct partition *p = state_partition(l->shard->state, partition_id);
+        const uint64_t offset = p ? starts_of_uncommitted(l->broker, p, group, is_kafka) : 0;
         Drmq__Proto__GroupPosition *row =
                 l->n_positions < POSITIONS_MAX
-                        ? listing_add_position(l,
-                                               group,
-                                               p->id,
-                                               starts_of_uncommitted(l->broker, p, group, is_kafka))
-                        : NULL;
+                        ? listing_add_position(l, group, partition_id, offset)
+                        : nullptr;
 
         if (row)
                 row->is_uncommitted = true;
