@@ -56,7 +56,7 @@ reads_everything() {
         drmqctl users add "$1" --no-password
         drmqctl acl allow "$1" read --topic "$1"
         drmqctl tokens create "$1" >token
-        drmqctl groups alter workers --concurrency 4
+        drmqctl groups alter workers --concurrency 100
         drmq-recv "$1" -g readers --ordered -n 1 >/dev/null
         http POST "/consumer-groups/workers/topics/$1/receive" -d '{"wait_ms":30000}'
 

@@ -85,10 +85,12 @@ has_dead() {
         problem 400 '"state" must be'
         http GET "$queue/jobs?state=ready&cursor=1-"
         problem 400 '"cursor"'
-        for jobs in '[]' '"1"' null; do
+        for jobs in '[]' '"1"'; do
                 http POST $queue/dead-letters/retry -d "{\"jobs\":$jobs}"
                 problem 400 '"jobs" must be an array'
         done
+        http POST $queue/dead-letters/retry -d '{"jobs":null}'
+        problem 400 'neither "jobs" nor'
         http POST /topics/t/jobs/cancel -d '{"jobs":[1,-1]}'
         problem 400 '"jobs"\[1\]'
         http POST /topics/missing/jobs/cancel -d '{"jobs":[1]}'
