@@ -136,8 +136,9 @@ class World:
         finally:
             stop.set()
             self.pollers.clear()
-            if connection.sock:
-                connection.sock.shutdown(2)
+            with contextlib.suppress(OSError):  # the thread may have closed it
+                if sock := connection.sock:
+                    sock.shutdown(2)
             thread.join()
 
     # The views
@@ -330,7 +331,24 @@ def retried_batch(w: World) -> None:
     same("The batch", w.call("GET", path), outcome | {"retried": {"pending": 0, "succeeded": 1, "failed": 0}})
 
 
+@contextlib.contextmanager
+def reading_from_the_end(w: World, group: str) -> Iterator[None]:
+    """Runs a Kafka consumer that commits nothing."""
+    log = w.cluster.directory / "kcat"
+    command = ["kcat", "-b", w.cluster.addresses["1"], "-Xenable.auto.offset.store=false", "-G", group, "stream"]
+    with log.open("w") as file, subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=file) as kcat:
+        try:
+            waiting.until(lambda: log.read_text().count("Reached end") >= 2, LIMIT, log.read_text)
+            yield
+        finally:
+            kcat.terminate()
+            w.readers.pop((group, "stream"), None)
+
+
 def readers_by_offset(w: World) -> None:
+    def terms() -> list[int]:
+        return [row["term"] for row in w.tool("status")[0]["shards"]]
+
     def send(n: int) -> None:
         w.call("POST", "/topics/stream/produce", [{"value": "x", "partition": i % 2} for i in range(n)])
 
@@ -341,20 +359,21 @@ def readers_by_offset(w: World) -> None:
     w.call("POST", "/consumer-groups/ordered/register", member)
     w.call("POST", "/consumer-groups/ordered/topics/stream/partitions/0/commit", {"offset": 4, "consumer_id": "a"})
 
-    # It begins at the end, and commits nothing.
-    log = w.cluster.directory / "kcat"
-    command = ["kcat", "-b", w.cluster.addresses["1"], "-Xenable.auto.offset.store=false", "-G", "kafka", "stream"]
-    with log.open("w") as file, subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=file) as kcat:
+    # Only the leader knows where a Kafka group without a commit has begun, so a new leader needs a new group.
+    for attempt in 1, 2, 3:
+        before, group = terms(), f"kafka{attempt}"
         try:
-            waiting.until(lambda: log.read_text().count("Reached end") >= 2, LIMIT, log.read_text)
-            send(4)
-            for group, kind, members, lag in ("single", "single", 0, 4), ("ordered", "ordered", 1, 10), (
-                    "kafka", "ordered", 1, 4):
-                w.readers[group, "stream"] = {"kind": kind, "members": members, "lag": lag, "due": lag}
-            w.compare()
-        finally:
-            kcat.terminate()
-            w.readers.pop(("kafka", "stream"), None)
+            with reading_from_the_end(w, group):
+                send(4)
+                for name, kind, members, lag in (("single", "single", 0, 4 * attempt), (group, "ordered", 1, 4),
+                                                 ("ordered", "ordered", 1, 6 + 4 * attempt)):
+                    w.readers[name, "stream"] = {"kind": kind, "members": members, "lag": lag, "due": lag}
+                w.compare()
+            return
+        except AssertionError, TimeoutError:
+            if terms() == before or attempt == 3:
+                raise
+            print(f"# A leader has changed: {before} became {terms()}")
 
 
 def restart(w: World) -> None:

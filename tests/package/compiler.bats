@@ -131,6 +131,7 @@ END
         compile=(env -u CCACHE_DEPEND CCACHE_DIR="$PWD/cache" make -s -C tree CC="ccache ${CC:-cc}" CFLAGS='-O0 -g0' "$object")
         "${compile[@]}" </dev/null
         echo '{ "x-added": true }' >tree/drmq-gateway/openapi/live.json
+        touch -r "tree/$object" -d "+1 second" tree/drmq-gateway/openapi/live.json # both can be written in one tick of the clock
         "${compile[@]}" </dev/null
         grep -q x-added "tree/$object"
 }

@@ -232,7 +232,8 @@ follow Prometheus monitoring
 follow 'The first login' security
 follow 'Renew a certificate' tls
 follow 'Manual control' placement
-on b 'drmq-send charges a b c; drmq-recv charges -g billing -n 1 --exec "exit 100" || drmqctl dlq show billing charges | grep .'
+on b 'drmq-send charges a b c; drmq-recv charges -g billing -n 1 --exec "exit 100" || [ $? = 1 ]'
+await on b 'drmqctl dlq show billing charges | grep .'
 for heading in 'A growing backlog' 'A poison message' 'A full disk' 'A lost node' 'A failing backup' Corruption; do
         follow_runbook "$heading"
 done
