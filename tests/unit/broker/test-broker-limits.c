@@ -97,6 +97,56 @@ TEST(pipelined_requests_take_several_turns) {
         broker_fixture_done(&f);
 }
 
+/* ---- Surveys: see survey_is_due() ---- */
+
+/* Sends a request without a commit, and runs only until the node has served it. */
+static void fetch_and_stop(struct broker_fixture *f, struct broker_client *c, uint64_t id) {
+        const uint64_t *n_served = f->broker->metrics.n_requests + FRAME_FETCH;
+
+        (void) broker_client_send_fetch(c, id, /* offset= */ 0, /* wait_ms= */ 60000, MIB);
+        (void) largest_step(f, n_served, *n_served + 1);
+}
+
+TEST(requests_that_move_messages_share_a_survey_but_cannot_postpone_it) {
+        const struct heap_node *timer;
+        struct broker_client c;
+        struct broker_fixture f;
+        uint64_t id;
+        usec_t due_usec;
+
+        begin(&f, &c, 1);
+        id = broker_client_topic(&c, "t", 2);
+        timer = &f.broker->survey_timer.node;
+        broker_fixture_run(&f, USEC_PER_SEC);
+        ASSERT_FALSE(heap_node_is_linked(timer));
+
+        fetch_and_stop(&f, &c, id);
+        ASSERT_TRUE(heap_node_is_linked(timer));
+        due_usec = timer->priority;
+        ASSERT_LE(due_usec, io_now(f.broker->io) + 20 * USEC_PER_MSEC);
+        fetch_and_stop(&f, &c, id);
+        ASSERT_TRUE(heap_node_is_linked(timer));
+        ASSERT_EQ(timer->priority, due_usec);
+
+        /* A commit does not wait for the timer, and neither does any other request. */
+        (void) broker_client_produce(&c, id + 1, 1, 10);
+        ASSERT_FALSE(heap_node_is_linked(timer));
+        fetch_and_stop(&f, &c, id);
+        ASSERT_TRUE(heap_node_is_linked(timer));
+        due_usec = timer->priority;
+        message_free(broker_client_status(&c));
+        ASSERT_LT(io_now(f.broker->io), due_usec);
+        ASSERT_FALSE(heap_node_is_linked(timer));
+
+        fetch_and_stop(&f, &c, id);
+        broker_fixture_run(&f, 20 * USEC_PER_MSEC + 1);
+        ASSERT_FALSE(heap_node_is_linked(timer) || f.broker->must_survey);
+
+        broker_client_end(&c);
+        check_is_well(&f);
+        broker_fixture_done(&f);
+}
+
 /* ---- Greetings and silence ---- */
 
 TEST(who_speaks_something_else_is_hung_up_on) {
