@@ -42,6 +42,23 @@ test("each kind has its request, and each caller its job", async (t) => {
   assert.deepEqual(sizes().sort(), [1, 1000]);
 });
 
+test("delayed jobs have a request of their own", async (t) => {
+  const { queue, sizes } = await watched(t, "delays");
+  const options = [{ delay: "1h" }, {}, {}, {}, { startAt: new Date(Date.now() + 3_600_000) }] as const;
+  await Promise.all(options.map((one) => queue.send(0, one)));
+  assert.deepEqual(sizes().sort(), [2, 3]);
+});
+
+for (const option of ["delay", "expires"]) {
+  test(`a job that a compacted queue rejects fails alone: ${option}`, async () => {
+    await tool("drmqctl", `topics create compact-${option} --partitions 4 --cleanup compact`);
+    const queue = new Queue(`compact-${option}`);
+    const [good, bad] = [queue.send(1, { key: "a" }), queue.send(2, { key: "b", [option]: "1h" })];
+    await Promise.all([good, assert.rejects(bad, { status: 400 })]);
+    assert.deepEqual(await values(queue.name), [1]);
+  });
+}
+
 for (const [kind, options] of Object.entries(KINDS)) {
   test(`an invalid or large job fails alone: ${kind}`, async (t) => {
     await tool("drmqctl", `topics create bad-${kind} --partitions 4 --max-message-bytes 1K`);
@@ -95,4 +112,11 @@ test("a joined send takes the id of a cancelled job, also with mocked timers", a
     (await send("aab")).map((job) => `${job.id} ${job.duplicate}`),
     ["0:2 false", "0:2 true", "0:1 true"],
   );
+});
+
+test("a wait for a result needs no timer that a test has mocked", async (t) => {
+  const job = await new Queue("mocked").send(1, { keepResult: "1h" });
+  assert.ok(await job.cancel());
+  t.mock.timers.enable({ apis: ["setImmediate"] });
+  await assert.rejects(job.result({ signal: AbortSignal.timeout(60_000) }), /cancelled/);
 });

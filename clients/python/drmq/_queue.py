@@ -423,7 +423,8 @@ class Queue:
     def _joinable_kind(self, job: NewJob) -> Kind | None:
         if Capturing.gateway or (job.until_finished and job.expires is not None):  # the brokers reject the latter
             return None
-        return Kind(job.id is not None, job.until_finished, job.replace)
+        is_delayed = job.delay is not None or job.start_at is not None
+        return Kind(job.id is not None, job.until_finished, job.replace, is_delayed, job.expires is not None)
 
     async def _in_thread[T](self, function: Callable[[], T]) -> T:
         return await threads.in_thread(function, self._own_gateway.url)

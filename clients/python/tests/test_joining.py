@@ -3,11 +3,13 @@ import asyncio
 import json
 import threading
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 
 import drmq
+from drmq._base import threads
 from drmq._base.gateway import Gateway
 from drmq._jobs import joining
 from drmq.testing import TemporaryNode
@@ -76,6 +78,27 @@ def test_each_kind_has_its_request_and_each_caller_its_job(posts: Posts) -> None
     posts.clear()
     gather(*map(queue.send_async, range(1001)))
     assert sorted(posts.sizes()) == [1, 1000]
+
+
+def test_delayed_jobs_have_a_request_of_their_own(posts: Posts) -> None:
+    queue, later = drmq.Queue("delays"), datetime.now(UTC) + timedelta(hours=1)
+    gather(queue.send_async(0, delay="1h"), *map(queue.send_async, range(3)), queue.send_async(0, start_at=later))
+    assert sorted(posts.sizes()) == [2, 3]
+
+
+@pytest.mark.parametrize("option", ["delay", "expires"])
+def test_a_job_that_a_compacted_queue_rejects_fails_alone(posts: Posts, option: str) -> None:
+    ctl(f"topics create compact-{option} --partitions 4 --cleanup compact")
+    queue = drmq.Queue(f"compact-{option}")
+    _, bad = gather(queue.send_async(1, key="a"), queue.send_async(2, key="b", **{option: "1h"}))
+    assert bad.status == 400 and values(queue.name) == [1]
+
+
+def test_every_send_fails_if_no_thread_takes_it(posts: Posts, monkeypatch: pytest.MonkeyPatch) -> None:
+    queue, pool = drmq.Queue("late"), threads.Pool()
+    pool.executor.shutdown()  # as when the interpreter exits
+    monkeypatch.setitem(threads.pools, queue._own_gateway.url, pool)
+    assert [type(error) for error in gather(*map(queue.send_async, range(3)))] == [RuntimeError] * 3
 
 
 def test_sends_with_hooks_are_joined_too(posts: Posts) -> None:

@@ -345,9 +345,10 @@ export class Client {
       post: (messages) => this.#post(topic, messages, { hasIds, untilFinished, replace }),
     });
     // The brokers reject a job with untilFinished and expires, so it is sent alone. A compacted queue rejects jobs
-    // without a key.
+    // without a key, and those with a delay or an expiry. At limits.delayed, a delayed job would stop the others too.
+    const isDelayed = (message.delay_ms ?? message.deliver_at_ms) !== undefined;
     const kind = !untilFinished ? `${hasIds} ${!replace}` : expires === undefined ? "untilFinished" : randomUUID();
-    const name = `${kind} ${message.key === undefined} ${topic}`;
+    const name = `${kind} ${message.key === undefined} ${isDelayed} ${expires === undefined} ${topic}`;
     const position = await this.#joiner.send(name, route, encode(message), message.key);
     return sentOf(topic, job, position);
   }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Waits for many jobs of a queue with few requests. A request returns when one of its jobs has ended, and is then
 // repeated for the others. Further jobs get a request of their own, or join one that is repeated.
+import timers from "node:timers";
 import { GatewayError } from "../base/errors.js";
 import { type Address, Gateway, POLL_MS, RESPONSE_MS } from "../base/gateway.js";
 import { encode } from "../base/values.js";
@@ -13,6 +14,7 @@ const JOBS_MAX = 1000;
 const PATIENCE_MS = 10;
 const RECHECK_MS = 60_000; // how long a gateway is taken to lack the route
 const TIMER_MS_MAX = 2 ** 31 - 1;
+const { setImmediate } = timers; // a test may replace the timers later
 
 type Ended = { job: string; state?: string };
 /** `place` is the set that has it. */

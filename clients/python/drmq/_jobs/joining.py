@@ -179,9 +179,9 @@ async def send_on_loop(queue: Destination, kind: Kind, message: str, job_key: ob
     loop = asyncio.get_running_loop()
     request, index = join(queue, kind, message, job_key, loop)
     request.futures.append(future := loop.create_future())
-    if index == 0:
-        request.call.submit(request.run, pool)
     try:
+        if index == 0:
+            request.call.submit(request.run, pool)  # if this fails, no other send may join the request
         result = await future
     except BaseException:
         request.leave()

@@ -69,6 +69,10 @@ class Kind(NamedTuple):
     has_ids: bool
     until_finished: bool
     replace: bool
+    # Only for joined sends. The brokers can reject a whole request for one such job: at limits.delayed, or if the queue
+    # is compacted.
+    is_delayed: bool = False
+    expires: bool = False
 
 
 class TaskData(dict[str, Any]):
