@@ -951,7 +951,7 @@ class Machine(RuleBasedStateMachine):
             messages = self.http.call(ADMIN, "GET", f"/topics/{target}/partitions/0/consume?offset=0")["messages"]
             sent = [json.loads(message["value"])["args"][0]["value"] for message in messages]
             same("The callbacks", sorted((name_in(d["job"]), d["id"], d["own_id"], d["attempts"]) for d in sent),
-                 sorted((job.name, job.address, job.id, job.failures) for job in jobs))
+                 sorted((job.name, job.address, job.shown_id, job.failures) for job in jobs))
             errors = {dead["id"]: dead["error"] for dead in sent}
             require(all((job.error or "") in errors[job.address] for job in jobs), f"The errors are {errors}")
 

@@ -111,8 +111,9 @@ status_of() {
                 [ -s out ]
         done
 
-        old drmq-snapshot create --to backup.tar.zst
-        old drmq-snapshot verify backup.tar.zst
+        # As the release's manual says, its drmq-snapshot rejects the formats of a higher feature level.
+        run ! old drmq-snapshot create --to backup.tar.zst
+        [[ $output == *'only a newer version can verify and restore it'* ]]
         drmq-snapshot verify backup.tar.zst
         old drmqctl dlq redrive billing jobs
         [ "$(old drmq-recv jobs -g billing -n 1)" = poison ]
