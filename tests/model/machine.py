@@ -308,6 +308,7 @@ class Machine(RuleBasedStateMachine):
         if is_fifo(self.queues[0]):  # a message needs a group, and has no delay or priority
             job.key, job.delay, job.priority = job.key or ("a" if name == "sqs" else None), False, 0
         job.replace &= bool(job.id) and not is_fifo(self.queues[0])
+        job.replace &= name != "tools" or self.cleanup == "acked"  # drmq-send refuses other topics
         job.max_wait &= job.replace
         job.has_token |= name != "http"
         job.until_finished &= bool(job.id) and not job.replace
