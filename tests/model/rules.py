@@ -452,7 +452,7 @@ class Queue:
         """The queue keeps its ids, results and dead letters, but no longer shows the text of an id."""
         self.runs = [run._replace(id=None) for run in self.runs]
         for job in self.having(*UNFINISHED):
-            job.state = "replaced" if job.successor and not job.is_cancelled else "purged"  # a purge ends its run
+            job.state = "replaced" if job.successor else "purged"  # a purge ends its run, and forgets a cancellation
         for job in self.jobs:
             job.copies, job.shows_id = range(1), False
 
