@@ -3,6 +3,7 @@
 #
 # How fast the leader sends chained jobs, and what waiting batches cost: the node's CPU time and writes, and the delay of
 # another batch's callback. -n is the number of waiting batches (default: 100,000), a multiple of 100. -r is not used.
+# With the last argument "chains", it only measures the chained jobs.
 . "$(dirname "$0")/bench.bash"
 messages=100000
 bench_begin batches "$@"
@@ -91,12 +92,14 @@ add_batches() {
         figure "delay of a callback with $2 waiting batches" "$(twice "$delay_before")" "$delay" ms
 }
 
-start_node_and_gateway batches
-drmqctl topics create idle callbacks --partitions 1
-add_batches 100 100
-[ "$messages" -le 100 ] || add_batches $((messages - 100)) "$messages"
+if [ "${*: -1}" != chains ]; then
+        start_node_and_gateway batches
+        drmqctl topics create idle callbacks --partitions 1
+        add_batches 100 100
+        [ "$messages" -le 100 ] || add_batches $((messages - 100)) "$messages"
+        kill_node TERM
+fi
 
-kill_node TERM
 start_node_and_gateway chains
 measure_chains chained "each from its own acknowledgement" ''
 record_turn chained DRMQ "$rate"

@@ -136,6 +136,8 @@ def main(stack):
             record_turn("outbox-rate", side, round(rate))
             record_turn("outbox-delay", side, round(delay, 2))
             print(f"{side:14} {rate:8.0f} jobs/s {delay:7.2f} ms", flush=True)
+    if os.environ.get("ONLY_TURNS"):
+        return
 
     (directory / "ms").write_text("2")
     ours, peers = (measure(*arguments[:-1], 10, report)[1] for arguments in sides.values())

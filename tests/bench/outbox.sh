@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # outbox.sh [TURNS [JOBS]]: tasks through the outbox beside Procrastinate, on the same PostgreSQL, and its load there.
-# See outbox.py. $BIN is the folder of the programs.
+# See outbox.py. $BIN is the folder of the programs. If $ONLY_TURNS is set, it ends after the turns with Procrastinate.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 venv=build/procrastinate
