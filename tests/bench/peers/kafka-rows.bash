@@ -40,6 +40,9 @@ use_warm_kafka() {
         client close >/dev/null
 }
 
+# patiently COMMAND... runs a comparison in which the JVMs need longer to become steady.
+patiently() { warmup=$((warmup * 5 / 3)) "$@"; }
+
 prepare() { # PARTITIONS
         use_warm_kafka
         on_both create "$1"
@@ -86,12 +89,12 @@ row_kafka-share() {
         # The messages that a member has fetched ahead must stay locked while the other side warms up.
         on_both ask configure share.auto.offset.reset=earliest share.record.lock.duration.ms=300000
         on_both share_turn 60 1
-        compare kafka Kafka share_turn "$duration" $((messages / 2))
+        patiently compare kafka Kafka share_turn "$duration" $((messages / 2))
 }
 
 row_kafka-commit() {
         prepare 16
-        compare kafka Kafka ask commit producers=16 "seconds=$duration" linger.ms=0 retry.backoff.ms=1
+        patiently compare kafka Kafka ask commit producers=16 "seconds=$duration" linger.ms=0 retry.backoff.ms=1
 }
 
 row_kafka-delivery() {
@@ -151,7 +154,7 @@ row_kafka-mirror() {
         side=kafka row=$row-mm2 create 8 >/dev/null
         server_start mirror-1
         server_start mm2-1
-        compare mm2 "MirrorMaker 2" mirror_turn
+        patiently compare mm2 "MirrorMaker 2" mirror_turn
 }
 
 # ---- Pauses ----
