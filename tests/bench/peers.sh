@@ -14,7 +14,7 @@ comparisons=(
         {small,read,large,producers,queue,single}-1 {single,single-synced}-3
         {celery,bullmq}-{work,empty,large,start,result,synced}-1
 )
-# A row of the README follows those that warm up the same code. The last row replaces the warm Kafka.
+# The rows live-1, send-keyed-1 and read-keyed-1 follow those that warm up the same code. The last row replaces the warm Kafka.
 everyday=(
         everyday-{send-each,commits,fan-out,live,send-{zstd,large,unkeyed,keyed}}-1
         everyday-{read-{large,unkeyed,by-four,keyed},seek,read-{singles,disk},share,share-singles,streams,topics,restart}-1

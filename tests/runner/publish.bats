@@ -115,8 +115,8 @@ END
         done
 }
 
-@test "the worst tuned comparison is chosen among the steady rows" {
-        sed -i '/^headline/c headline = [{ worst = true, title = "Worst" }]' tests/bench/figures/plan.toml
+@test "the worst comparison is chosen among the steady rows" {
+        sed -i '/^headline/c headline = [{ choose = "worst", tables = ["peers"], title = "Worst" }]' tests/bench/figures/plan.toml
         publish run build/bin
         grep -Fx '| Worst: Delay | 3.0 ms | Peer: 2.0 ms | 1.5× as long (1.5–3.0) |' README.md
 
@@ -128,7 +128,45 @@ END
 
         sed -i 's/\tPeer\t/\tPeer (not steady)\t/' build/tie build/delay
         run -1 publish run build/bin
-        [[ $output == *'No comparison with a tuned peer is steady'* ]]
+        [[ $output == *'No comparison for the headline "Worst" is steady'* ]]
+}
+
+@test "each headline chooses in its own tables, and a row with never_best can be only the worst" {
+        sed -i '/^headline/d' tests/bench/figures/plan.toml
+        cat >tests/bench/figures/loads.toml <<'END'
+command = [{ run = 'cat build/load build/odd >>"$BENCH_TURNS"' }]
+table = [{ name = "loads", kind = "workloads", heading = "Workload", note = "untuned", optional = true }]
+row = [
+  { table = "loads", id = "load", title = "The same", full_title = "Load", unit = "ms", better = "lower" },
+  { table = "loads", id = "odd", title = "Odd", unit = "ms", better = "lower", never_best = true },
+  { table = "loads", id = "later", title = "Later", unit = "ms", better = "lower" },
+]
+headline = [
+  { choose = "best", tables = ["peers"], title = "Best peer" },
+  { choose = "best", tables = ["peers", "loads"], title = "Best" },
+  { choose = "worst", tables = ["loads"], title = "Worst load" },
+]
+END
+        printf '<!-- figures: loads -->\n<!-- end of figures -->\n' >>docs/performance.md
+        pairs load 1:4
+        pairs odd 1:90
+        publish run build/bin
+        grep -F '| Best peer: Rate |' README.md
+        grep -Fx '| Best: Load; untuned | 1.0 ms | Peer: 4.0 ms | 4.0× faster |' README.md
+
+        peer='Peer (DRMQ not steady)' pairs load 1:4
+        pairs odd 9:1
+        publish run build/bin
+        grep -F '| Best: Rate |' README.md
+        grep -F '| Worst load: Odd; untuned |' README.md
+
+        sed -i 's/, full_title = "Load"//' tests/bench/figures/loads.toml
+        run -1 publish check
+        [[ $output == *'"load" can become a headline, so it needs a full_title'* ]]
+
+        sed -i 's/tables = \["peers"\]/tables = ["pears"]/' tests/bench/figures/loads.toml
+        run -1 publish check
+        [[ $output == *'"Best peer" must choose'* ]]
 }
 
 @test "a failed command leaves no old figure, and a row needs five pairs and a committed product" {

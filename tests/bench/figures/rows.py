@@ -43,6 +43,8 @@ class Row:
     cpu_unit: str = ""  # of the figure ID-cpu, which a table of workloads shows in the same line
     cpu: "Row | None" = None
     ratio: str = ""  # the words after the ratio, if the figure is neither a rate nor a duration
+    full_title: str = ""  # for the README, if the title needs the rows above it
+    never_best: bool = False  # the figure is not a typical throughput or latency of its table
 
     @property
     def other(self) -> str | None:
@@ -86,7 +88,7 @@ class Row:
 def check_plan(plan: Json) -> None:
     """Finds mistakes in the TOML files before an hour of measuring does."""
     required = {"id", "table", "title", "unit"}
-    optional = {"better", "settings", "only_drmq_syncs", "cpu_unit", "ratio"}
+    optional = {"better", "settings", "only_drmq_syncs", "cpu_unit", "ratio", "full_title", "never_best"}
     kinds = {table["name"]: table["kind"] for table in plan["table"]}
     for row in plan["row"]:
         name = f'The row "{row.get("id")}"'
@@ -99,11 +101,24 @@ def check_plan(plan: Json) -> None:
         if kinds[row["table"]] == "workloads" and row.get("better") not in ("higher", "lower"):
             raise PublishError(f"{name} must say which direction is better.")
     row_kinds = {row["id"]: kinds[row["table"]] for row in plan["row"]}
-    for line in (line for line in plan["headline"] if not line.get("worst")):
+    for line in plan["headline"]:
+        if "id" not in line:
+            check_choice(plan, line)
+            continue
         if row_kinds.get(line["id"]) not in ("peers", "workloads", "baseline"):
             raise PublishError(f'The headline "{line["id"]}" is not a row with a peer.')
         if row_kinds[line["id"]] == "baseline" and line.get("better") not in ("higher", "lower"):
             raise PublishError(f'The headline "{line["id"]}" must say which direction is better.')
+
+
+def check_choice(plan: Json, line: Json) -> None:
+    """Checks a headline that shows the best or the worst row of some tables."""
+    compared = {table["name"] for table in plan["table"] if table["kind"] in ("peers", "workloads")}
+    if line.get("choose") not in ("best", "worst") or not line.get("tables") or set(line["tables"]) - compared:
+        raise PublishError(f'The headline "{line["title"]}" must choose "best" or "worst" among tables with peers.')
+    for row in plan["row"]:
+        if row["table"] in line["tables"] and row.get("full_title", row["title"]).startswith("The same"):
+            raise PublishError(f'The row "{row["id"]}" can become a headline, so it needs a full_title.')
 
 
 def figure_ids(plan: Json) -> set[str]:
@@ -152,16 +167,26 @@ def read_rows(plan: Json, results: Json) -> list[Row]:
     return rows
 
 
+def choose_row(line: Json, rows: list[Row]) -> Row:
+    """Returns the steady row of the headline's tables in which DRMQ's median ratio is the best or the worst."""
+    is_best = line["choose"] == "best"
+    candidates = [row for row in rows if row.table in line["tables"] and row.other and row.is_steady
+                  and not (is_best and row.never_best)]
+    if not candidates:
+        raise PublishError(f'No comparison for the headline "{line["title"]}" is steady.')
+    return (max if is_best else min)(candidates, key=lambda row: median(row.advantages()))
+
+
 def headline_rows(plan: Json, rows: list[Row]) -> list[Row]:
     """The rows of the README, all of which must be steady."""
     by_id = {row.id: row for row in rows}
+    notes = {table["name"]: table.get("note") for table in plan["table"]}
     chosen = []
     for line in plan["headline"]:
-        if line.get("worst"):
-            if not (tuned := [row for row in rows if row.has_peer and row.is_steady]):
-                raise PublishError("No comparison with a tuned peer is steady, so the README cannot show the worst.")
-            row = min(tuned, key=lambda row: median(row.advantages()))
-            title = f'{line["title"]}: {row.title}' + "; only DRMQ syncs" * row.only_drmq_syncs
+        if "choose" in line:
+            row = choose_row(line, rows)
+            note = notes[row.table] or "only DRMQ syncs" * row.only_drmq_syncs
+            title = f'{line["title"]}: {row.full_title or row.title}' + f"; {note}" * bool(note)
         else:
             row, title = by_id[line["id"]], line["title"]
         if not row.is_steady:
