@@ -41,7 +41,9 @@ from ._worker.worker import Worker
 
 # The 34 delays between these attempts add up to 24 hours.
 ATTEMPTS, BACKOFF, TIMEOUT = 35, ("2s", "1h"), "30min"
-COPY_BYTES_MAX = 500  # a larger job's arguments are not copied from Job.data, if they need no conversion
+# If a job is larger than this and its arguments need no conversion, the task gets the objects in Job.data instead of a
+# copy. Job.data is decoded again if something reads it later.
+COPY_BYTES_MAX = 500
 NO_QUEUE = (
     'An App needs a queue of its own, as in App("shop"). To keep the jobs of an app that had none, use '
     'App(queue="tasks", ids_per_task=False)'
@@ -124,7 +126,8 @@ class App:
         self._policy = Policy.parse(ATTEMPTS, BACKOFF, TIMEOUT, None)  # for a job whose task is unknown
         self._before_job: list[Callable[[Job], object]] = []
         self._after_job: list[Callable[[Job, BaseException | None], object]] = [
-            lambda *_: None if Capturing.gateway else orm.close_old()  # a unit test keeps its transaction
+            # Under a Capture the connections stay open, because closing one would end the test's transaction.
+            lambda *_: None if Capturing.gateway else orm.close_old()
         ]
         self._around_job: list[hooks.Around] = []
         self._before_send: list[Callable[[str, dict[str, str]], object]] = []
@@ -228,7 +231,12 @@ class App:
         return register if function is None else register(function)
 
     def _claim_name(self, task: Task[..., Any], is_scheduled: bool) -> None:
-        """A test may define its task again. That is harmless unless jobs are still sent to the earlier function."""
+        """Registers the task's function under its name.
+
+        If another function has the name, it is replaced, because a test may define its task again. The earlier task is
+        recorded in `_replaced`, and cannot be sent, because its jobs would run the wrong function. A scheduled task
+        cannot be replaced.
+        """
         new = Registered(definition_of(task.function), is_scheduled, [task._identity])
         old = self._definitions.get(task.name) if task.name in self.tasks else None
         if old and is_repeated(old.definition, new.definition):

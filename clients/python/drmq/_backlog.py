@@ -23,8 +23,8 @@ class Entry:
     result: dict[str, Any] | None = None  # as the gateway reports it, once the job has ended
     error: str | None = None  # of the last attempt that failed
     running: Job | None = None
-    holds_id: bool = True  # False after a cancellation before its first attempt
-    follows_a_run: bool = False  # an earlier job has kept its id
+    holds_id: bool = True  # whether the job still reserves its id; a cancellation before any attempt frees it
+    follows_a_run: bool = False  # whether an earlier job still reserved the id, so a cancellation cannot free it
 
     @property
     def position(self) -> str:
@@ -100,7 +100,10 @@ class Backlog:
         self._batches: dict[str, OpenBatch] = {}
 
     def add(self, entry: Entry, row: str | None = None) -> None:
-        """Applies the options id, until_finished and replace. A job in the outbox can have the id of its row."""
+        """Adds a job, and applies its options id, until_finished and replace.
+
+        `row` is the id of the job's row in the outbox. It serves as the job's id if the job has none.
+        """
         options, position = entry.job.options, (entry.job.queue, entry.position)
         key = (entry.job.queue, f"id:{id}") if (id := options.get("dedup_id", row)) else position
         old = self._by_name.get(key)
@@ -131,7 +134,7 @@ class Backlog:
         self._end(entry, {"state": "dead", "error": reason})
 
     def response(self, queue: str, route: str, query: dict[str, str], request: Any) -> dict[str, Any] | None:
-        """Returns the gateway's response to a request about jobs or a batch, or None if it has recorded none such."""
+        """Returns the gateway's response to a request about a job or a batch, or None if that is unknown."""
         if route == "jobs/cancel":
             return {"results": [{"job": job, "result": self._cancel(queue, job)} for job in request["jobs"]]}
         if route == "jobs/find":

@@ -51,7 +51,7 @@ class CapturedJob:
 
 
 class NotRun(GatewayError, JobNotFound):
-    """A wait for a job would never end, because nothing runs it meanwhile."""
+    """Raised in place of waiting for a captured job, because nothing would run the job during the wait."""
 
 
 class EndedBatch[T](Batch[T]):

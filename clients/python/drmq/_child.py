@@ -132,7 +132,7 @@ def apps_among(values: Iterable[Any]) -> set[App]:
 
 
 def apps_in(module: ModuleType) -> set[App]:
-    """The module's lazy imports are carried out only if it has no app without them."""
+    """Returns the module's apps. Its lazy imports are resolved only if no app is found without them."""
     if apps := apps_among(vars(module).values()):
         return apps
     values = []
@@ -243,7 +243,8 @@ class Threads:
     def _work(self) -> None:
         try:
             while order := self._orders.get():
-                if "django.db" in sys.modules:  # as in a request, what a job sets in a context variable ends with it
+                if "django.db" in sys.modules:
+                    # Each job gets its own context, so that its context variables end with it, like those of a request.
                     event_loop.lend_to_asgiref(self._loop)
                     contextvars.copy_context().run(self._run, *order)
                 else:
@@ -257,7 +258,8 @@ class Threads:
     def _run(self, index: int, start_by: float, serial: int, topic: str, message: dict[str, Any]) -> None:
         slot = self._parent.slots[index]
         slot[BEGAN] = time.monotonic_ns()
-        slot[RUNNING] = serial  # this comes before the check of the time, as in run_jobs
+        # As in run_jobs, the slot is written before the clock is read, so that the parent sees every job that starts.
+        slot[RUNNING] = serial
         if time.monotonic() > start_by or (self._is_large and start_by < math.inf):
             slot[RUNNING] = 0
             return self._unreported.append((index, False))
@@ -274,7 +276,7 @@ class Threads:
             self._parent.send("outcome", index, outcome, job._result, job._follow_up, self._is_large)
 
     def _report(self) -> None:
-        """Without this message, the parent would find the jobs that have succeeded only at its next check."""
+        """Tells the parent which jobs have succeeded or were dropped, so that it need not wait for its next check."""
         self._next_report = time.monotonic() + LIST_SECONDS / 2
         succeeded, dropped = list[int](), list[int]()
         with contextlib.suppress(IndexError):

@@ -91,7 +91,7 @@ class OnDead:
         return [callback_for(template, job.queue, job._message | facts)]
 
     def complete(self, job: Job) -> None:
-        """If the job is a callback that names its dead letter, this takes the arguments and headers from the letter."""
+        """If the job is an on_dead callback that only refers to its dead letter, loads the letter into it."""
         args = job.data.get("args")
         if not args or not isinstance(first := args[0], dict) or first.get(TAG) != DEAD_TYPE:
             return
@@ -107,7 +107,7 @@ class OnDead:
             if error.status in (401, 403):
                 raise Error(f"{problem}. Its worker needs read on that queue and its group: {error}") from None
             found = []
-        # A topic that was purged uses its offsets again.
+        # The digest is compared too, because after a purge the same offset can hold another letter.
         if not found or found[0]["offset"] != place["offset"] or digest(found[0]["value"] or "") != place["sha256"]:
             raise Error(f"{problem}, which has been deleted. Keep the letter of a large job until its callback has run")
         dead["job"] = found[0]["value"]

@@ -103,7 +103,10 @@ def item_hints(cls: Any, args: tuple[Any, ...], count: int, path: str) -> list[A
 
 
 class blaming:
-    """Constructors and validators may raise any exception. A generator would cost more than most of them."""
+    """Turns any exception from a constructor or a validator into an InvalidValue that names the path of the value.
+
+    It is a class, because @contextmanager would cost more than most of the calls that it wraps.
+    """
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -119,10 +122,10 @@ class blaming:
 class Shape(NamedTuple):
     """What is known of a hint before any value is seen."""
 
-    hint: Any  # this keeps its identity in use
+    hint: Any  # keeps the hint alive, so that no other object gets the id() under which the shape is cached
     cls: Any
     args: tuple[Any, ...]
-    is_model: bool  # unless it is registered
+    is_model: bool  # whether cls is a dataclass or a Pydantic model; a type registered with the codec overrides this
     is_collection: bool
 
 
@@ -131,7 +134,7 @@ def is_model(cls: Any) -> bool:
 
 
 class Typed:
-    """The codec for one parameter or result. It converts and validates only if that has a model or an enum."""
+    """The codec for one parameter or result. It converts and validates only if the hint has a model or an enum."""
 
     def __init__(self, codec: Codec, hint: Any = Any, name: str = RESULT) -> None:
         self.codec, self.hint, self._name = codec, hint, name

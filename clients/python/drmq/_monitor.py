@@ -78,7 +78,7 @@ def unavailable(queue: Queue) -> GatewayError:
 
 
 def group_row(queue: Queue) -> dict[str, Any] | None:
-    """The group's sums for the queue. They have a "warning" if they omit partitions that no worker has joined."""
+    """Returns the group's totals for the queue. They have a "warning" if they omit partitions without a worker."""
     reply = queue._request("GET", "/consumer-groups")
     own = queue.group, queue.name, "queue"
     row = next((row for row in reply["groups"] if (row["group"], row["topic"], row["kind"]) == own), None)
@@ -107,7 +107,7 @@ def counts(queue: Queue) -> QueueCounts:
     joined, unjoined = None, 0
     while (row := group_row(queue)) and "warning" in row:
         before, joined = joined, joined_partitions(queue)
-        if joined == before:  # so the row has the sums of exactly these partitions
+        if joined == before:  # no partition was joined meanwhile, so the row covers exactly these
             unjoined = jobs_outside(queue, joined)
             break
     if not row:

@@ -66,7 +66,10 @@ def change_rows(database: Database, verb: str, rows: list[int]) -> int:
 
 
 class ParentHealth:
-    """Takes the place of Health in a worker's forwarder, and writes each new problem to its input, a socket."""
+    """Takes the place of Health if the forwarder is a worker's child.
+
+    It reports each new problem to the worker through standard input, which is a socket.
+    """
 
     is_watched = True
     _problem: str | None = LOADING
@@ -103,7 +106,8 @@ def forward(app: App, connect: Connector, is_child: bool, pulse: Pulse) -> int:
     def state() -> tuple[str | None, str]:
         if stop.is_set():
             return STOPPING, "not forwarding"
-        # A worker has its own view of the gateway. That of the forwarder can be a minute old.
+        # A worker's child reports only problems with the database. The worker checks the gateway itself, and the
+        # forwarder's information about the gateway can be a minute old.
         return (forwarder.database_problem(), "") if is_child else forwarder.health()
 
     stop, forwarder = threading.Event(), Forwarder(connect, app.queue)

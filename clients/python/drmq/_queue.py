@@ -56,7 +56,10 @@ INVALID_MESSAGE = re.compile(r"Invalid message (\d+), on line \d+(: .*) Nothing 
 
 
 def count_stored(error: GatewayError, earlier: list[dict[str, Any]], posted: int, total: int, has_ids: bool) -> None:
-    """Makes the error describe the whole call. The gateway counts only the `posted` jobs of the failed request."""
+    """Rewrites the error of one request so that its counts and results cover all `total` jobs of the call.
+
+    The gateway describes only the `posted` jobs of the failed request. `earlier` has the results of those before it.
+    """
     own = error.problem.get("results") or [None] * posted
     results = [*earlier, *own, *[None] * (total - len(earlier) - len(own))]
     count = total - results.count(None)
@@ -223,7 +226,7 @@ class SentJob:
         except GatewayError as error:
             if error.retriable:
                 raise
-            return info  # the user may not read it
+            return info  # the user may lack the right to read the history
         if not runs or (run := runs[0])["outcome"] not in ("done", "dead"):
             return info
         return dataclasses.replace(
@@ -257,7 +260,10 @@ class SentJob:
         return self.id if is_position(self.id) else self._info(seconds).job
 
     def _poll(self, found: list[str], deadline: float, wait: float, reply: Report | None = None) -> tuple[Any] | None:
-        """`found` keeps the job's position for the next poll. With `reply`, the gateway has already been asked."""
+        """Checks once whether the job has ended. Returns its result in a tuple, or None if the caller must poll again.
+
+        `found` keeps the job's position for the next poll. If `reply` is given, it is used instead of a new request.
+        """
         try:
             if not found:
                 found.append(self._position(max(0, min(wait, deadline - time.monotonic()))))
@@ -342,9 +348,11 @@ class Queue:
         self._limits = values.limits_of(rate, concurrency)
         self.name, self.group = name, "workers" if group is None else group
         self._result_group = group  # None leaves the choice to the broker
-        self._declared_group = group  # for a new topic
+        self._declared_group = group  # the group to declare if this object creates the topic
         self._only_sends = True
-        self._has_tasks: Callable[[], bool] = bool  # if so, a new topic without a declared group gets a guessed one
+        # Whether the queue gets tasks. If it does and no group is declared, a new topic keeps its jobs for the default
+        # group ("guessed group" in drmq(7)).
+        self._has_tasks: Callable[[], bool] = bool
         self._ids_per_task = False  # an app sets it for its queues
         self._own_gateway = default_gateway(url, default_token(token, token_file), ca)
         # The fixture redirects every queue, except those that its test makes for a server on this machine.
@@ -421,7 +429,8 @@ class Queue:
             return self._sent(job, await joining.send_on_loop(self, kind, message, job.key, self._own_gateway.url))
 
     def _joinable_kind(self, job: NewJob) -> Kind | None:
-        if Capturing.gateway or (job.until_finished and job.expires is not None):  # the brokers reject the latter
+        # The brokers reject until_finished together with expires, so such a job is sent alone and fails alone.
+        if Capturing.gateway or (job.until_finished and job.expires is not None):
             return None
         is_delayed = job.delay is not None or job.start_at is not None
         return Kind(job.id is not None, job.until_finished, job.replace, is_delayed, job.expires is not None)
@@ -475,7 +484,8 @@ class Queue:
     def _post_jobs(self, batch: list[str], kind: Kind) -> dict[str, Any]:
         path = f"{self._path}/produce{'?dedup_until=finished' if kind.until_finished else ''}"
         body = f"[{','.join(batch)}]"
-        # Ordinary ids make a request safe to repeat, and a gateway rejects them with an idempotency key.
+        # If the jobs have plain ids, those make the request safe to repeat, and the gateway rejects an idempotency key.
+        # Any other request needs such a key.
         key = uuid.uuid4().hex if kind.until_finished or kind.replace or not kind.has_ids else None
         headers = {} if key else {"Drmq-Send-Key": uuid.uuid4().hex}
         return self._produce(lambda more: self._request("POST", path, body, key, headers | more))
@@ -632,7 +642,11 @@ class Queue:
         return 0 if self._waiting_job() else math.ceil(seconds * 1000)
 
     def _check_wait(self, what: str) -> None:
-        """If all of a worker's jobs waited, none could end. A retry would send the awaited jobs again."""
+        """Rejects a wait by a job whose own worker serves this queue.
+
+        If all of the worker's jobs waited, none could end. The failure is permanent, because a retry would send the
+        awaited jobs again.
+        """
         if self._waiting_job():
             raise PermanentFailure(
                 f"A job cannot wait for {what} of queue {self.name}, because its own worker serves that queue. "
@@ -667,7 +681,7 @@ class Queue:
     def _post_topic(self) -> None:
         settings = {"num_partitions": 1, "cleanup": "acked"}
         if self._declared_group is not None:
-            with ignoring(401, 403):  # the user has no right on the group
+            with ignoring(401, 403):  # if the user has no right on the group, the topic is created without one
                 headers = {"Drmq-Only-Sends": "1"} if self._only_sends else None
                 self._request("POST", self._path, encode(settings | {"group": self._declared_group}), headers=headers)
                 return

@@ -19,7 +19,8 @@ from ._worker.source import Source
 
 APP_HEADER = "x-drmq-app"
 NAME_MAX = 249
-CHECK_SECONDS = 60.0  # a gateway can hide a short outage of its brokers
+# The schedules are also checked at this interval, because a gateway can hide a short outage of its brokers.
+CHECK_SECONDS = 60.0
 PRUNE = "run the worker's command with --prune-schedules"
 
 
@@ -41,7 +42,10 @@ def is_removed(queue: Queue, name: str) -> bool:
 
 
 def remove(queue: Queue, row: dict[str, Any]) -> None:
-    """Removes a schedule with its declined job. A running job may finish, and workers cancel any others."""
+    """Removes a schedule, and cancels its job if workers have declined that.
+
+    A running job of the schedule may finish. Workers cancel its other jobs when they receive them.
+    """
     queue.unschedule(row["name"])
     if row.get("last_state") == "declined":
         queue._cancel([row["unfinished_job"]])
@@ -76,9 +80,10 @@ class Schedules:
         self._wanted[name] = queue, options | job | {"priority": int(options["priority"] or 0)}
 
     def check_job(self, job: Job, queue_of: Callable[[str], Queue]) -> None:
-        """Declines a job of another app's schedule, or of one that this code lacks, because newer code may have it.
+        """Declines a job if its schedule belongs to another app or is missing from this code.
 
-        If the cluster no longer has this app's schedule either, no worker would ever run the job, so it is cancelled.
+        A worker with newer code may have the schedule. But if this app's schedule is gone from the cluster too, the job
+        is cancelled, because no worker would ever run it.
         """
         if APP_HEADER not in (job._message["headers"] or ()):
             return
@@ -103,9 +108,10 @@ class Schedules:
         raise UnknownTask(f"This worker has no schedule {name}. If it was deleted from the code, {PRUNE}")
 
     def maintain(self, source: Source, stopping: threading.Event, had_outage: threading.Event) -> None:
-        """Declares a worker's schedules, and looks for them after each outage, in which a cluster may lose its data.
+        """Declares a worker's schedules, and then warns if any of them disappear.
 
-        It does not declare them again, because newer code may have removed them.
+        It checks after each outage, because the cluster may have lost its data. It does not declare a missing schedule
+        again, because newer code may have removed it on purpose.
         """
         self.declare(source, stopping)
         own, missing = {name for name, (queue, _) in self._wanted.items() if queue in source.attempts}, set[str]()
@@ -203,7 +209,8 @@ class Schedules:
         has_copy = is_moved or copy in stored
 
         def put(target: str) -> None:
-            Queue.schedule(queue, target, **options)  # not that of Django, which follows a transaction
+            # This bypasses the method of Django's queue, which would wait for the current transaction.
+            Queue.schedule(queue, target, **options)
             if has_copy and "paused" in (old["state"], stored.get(copy, old)["state"]):
                 queue._request("POST", f"/schedules/{target}/pause")
 

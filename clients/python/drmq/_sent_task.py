@@ -24,7 +24,7 @@ IN_OUTBOX = "It is still in the outbox, or its transaction has not committed"
 
 @contextlib.contextmanager
 def unless_unknown() -> Iterator[None]:
-    """Ends a look-up if there is no such job, or if the user may only send."""
+    """Suppresses the error of a look-up if there is no such job, or if the user lacks the right to read jobs."""
     try:
         yield
     except JobNotFound:
@@ -45,8 +45,11 @@ class SentTask[R](SentJob):
     _is_id_chosen: bool = field(default=False, repr=False, compare=False)  # so an earlier job may have it
     _reuses_id: bool = field(default=False, repr=False, compare=False)  # it has replace or until_finished
     _commit: sending.Commit | None = field(default=None, repr=False, compare=False)  # in a transaction of Django
-    _bare_id: str | None = field(default=None, repr=False, compare=False)  # as stored without ids_per_task
-    _rival_id: str | None = field(default=None, repr=False, compare=False)  # if the position may be meant as an id
+    # The id without the task's prefix, under which the job is stored if it was sent without ids_per_task.
+    _bare_id: str | None = field(default=None, repr=False, compare=False)
+    # If the caller passed a text such as "0:5", it is taken as a position. This is the same text as a job's id, so that
+    # `_check_rival` can report an ambiguity.
+    _rival_id: str | None = field(default=None, repr=False, compare=False)
 
     def _check_commit(self) -> None:
         """Raises an error in place of a wait that would never end."""
@@ -91,7 +94,7 @@ class SentTask[R](SentJob):
             threads.pause(OUTBOX_POLL_SECONDS)
 
     def _find(self, seconds: float) -> JobInfo:
-        """The job may have been stored before its app had `ids_per_task`."""
+        """Looks up the job by its id, and then by `_bare_id`, in case it was sent before the app had `ids_per_task`."""
         try:
             return super()._info(seconds)
         except JobNotFound:

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Dead letters, Django's results and pickles name these exceptions by this module."""
+"""Keeps this module's name importable, because dead letters, Django's results and pickles refer to it.
+
+They store the full names of the exceptions below, which are defined elsewhere.
+"""
 
 from ._jobs.soft_timeout import SoftCancellation, SoftInterrupt
 

@@ -78,7 +78,8 @@ class Task[**P, R]:
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         if Capturing.gateway and not current.get():
-            if self._identity not in self.app._replaced:  # such a task cannot be a job
+            # If another function has taken this task's name, the task cannot be a job, so it is called directly.
+            if self._identity not in self.app._replaced:
                 return cast(R, Capturing.gateway.call(self, args, kwargs))
         return cast(R, self.function(*args, *self._bound[0], **kwargs, **self._bound[1]))
 
@@ -142,7 +143,8 @@ class Task[**P, R]:
             await sending.insert_async(connection, self.queue, statements)
             return sent[0]
         data = self._data(args, kwargs)
-        if self.app._before_send or self.app._follows_transactions or self._connection() is not None:  # these can block
+        # Hooks, Django's ORM and a database connection can block, so such a send runs in a thread.
+        if self.app._before_send or self.app._follows_transactions or self._connection() is not None:
             return (await self._in_thread(lambda task: task._send([data])))[0]
         queue = self._destination()
         task = self._sent(await queue._send_async(self.name, NewJob(data, **self._send_options())))
@@ -270,7 +272,8 @@ class Task[**P, R]:
             return None
         try:
             text = as_text(id)
-        except TypeError:  # str() may give different objects the same text, or an address
+        except TypeError:
+            # str(id) is no fallback, because it may be equal for different objects, or contain a memory address.
             raise TypeError(f"An id must be a str, an int or a UUID, not {type(id).__name__}") from None
         return f"{self.name}:{id}" if self.app._ids_per_task and id != "" else text
 
@@ -312,7 +315,8 @@ class Task[**P, R]:
         try:
             return self._parameters.unpack(data.get("args", []), data.get("kwargs", {}), first)
         except InvalidValue as error:
-            raise TypeError(f"Invalid argument {error}") from None  # a worker with other code may accept it
+            # This is not a PermanentFailure, because a worker with another version of the code may accept the value.
+            raise TypeError(f"Invalid argument {error}") from None
 
     def _listed[T](self, items: Iterable[T]) -> Iterable[T]:
         if isinstance(items, str | bytes | dict | frozendict):
@@ -383,7 +387,8 @@ class Task[**P, R]:
 
     def _destination(self) -> Queue:
         queue = self.app.queue(self.queue)
-        queue._has_tasks = lambda: True  # without QUEUES, Django's app cannot know that
+        # Django's app cannot tell by itself which queues get tasks if the setting QUEUES is empty.
+        queue._has_tasks = lambda: True
         return queue
 
     def _sent(self, job: SentJob) -> SentTask[R]:

@@ -103,7 +103,7 @@ def find(path: str) -> Any:
 
 @contextlib.contextmanager
 def reporting_loss(task: str, id: str) -> Iterator[None]:
-    """For a send after the commit."""
+    """Logs the probable loss of a task if its send fails after the transaction has committed."""
     try:
         yield
     except GatewayError as error:
@@ -118,7 +118,10 @@ def reporting_loss(task: str, id: str) -> Iterator[None]:
 
 
 def snapshot(job: NewJob) -> NewJob:
-    """Returns a copy with an id, which the caller can no longer change. An invalid job fails before the commit."""
+    """Returns a copy of the job that has an id, and that later changes to the caller's data do not affect.
+
+    It also validates the job, so that an invalid one fails before the commit.
+    """
     sending.check(job)
     value = message_of(job, job.id is not None)["value"]
     sending.check_size(value, "")
@@ -138,7 +141,10 @@ def no_row() -> bool:
 
 
 class Unstored(str):
-    """Why a task that has succeeded has no result. It takes the value's place, which `refresh` copies."""
+    """The reason why a task that has succeeded has no result.
+
+    It is stored in place of the return value, so that `TaskResult.refresh` copies it.
+    """
 
 
 class TaskResult(base.TaskResult):  # type: ignore[misc, name-defined]
@@ -187,7 +193,8 @@ class DjangoApp(_app.App):
     """Its tasks are imported by name when their first job arrives."""
 
     _follows_transactions = True
-    _is_named_after_queue = False  # a name makes workers import the module `tasks` of each installed app
+    # The app has no name by default, because a name makes workers import the module `tasks` of each installed app.
+    _is_named_after_queue = False
 
     def __init__(self, backend: Backend) -> None:
         options = backend.options
@@ -219,7 +226,7 @@ class DjangoApp(_app.App):
         return db.connections[self._backend._database] if self._outbox else None
 
     def _check_autocommit(self) -> None:
-        """Django does not report the commit of a manual transaction, so nothing can wait for it."""
+        """Rejects a send in a manual transaction, because Django does not report when such a transaction commits."""
         if is_manual(db.connections[alias := self._backend._database]):
             outbox = "" if self._outbox else ', or set the option "outbox": True'
             raise Error(
@@ -229,7 +236,7 @@ class DjangoApp(_app.App):
             )
 
     def _waits_for_commit(self) -> bool:
-        """Django's TestCase wraps each test in a block that never commits."""
+        """Whether a send must wait for a commit. The blocks of Django's TestCase never commit, and do not count."""
         self._check_autocommit()
         blocks = db.connections[self._backend._database].atomic_blocks
         return not Capturing.gateway and any(not getattr(block, "_from_testcase", False) for block in blocks)
@@ -241,7 +248,10 @@ class DjangoApp(_app.App):
             function()
 
     def _send_after_commit[R](self, sent: SentTask[R], name: str, jobs: list[NewJob]) -> list[SentTask[R]]:
-        """Without the outbox. The jobs get ids, because their positions are not known yet."""
+        """Sends the jobs when the transaction commits, for an app without an outbox.
+
+        Each job gets an id, because the returned objects cannot refer to a position that is not known yet.
+        """
         jobs = [snapshot(job) for job in jobs]
 
         def send() -> None:
@@ -262,7 +272,10 @@ class DjangoApp(_app.App):
         return await super()._in_thread(function, connection, queue)
 
     async def _needs_orm(self, send: Callable[[], object]) -> bool:
-        """Other sends leave the ORM's thread free during an outage."""
+        """Whether the send must run in the ORM's thread, because it uses the outbox or is in a transaction.
+
+        Other sends avoid that thread, so that an outage of the gateway does not block the ORM.
+        """
 
         def has_transaction() -> bool:
             connection = db.connections[self._backend._database]
@@ -270,7 +283,9 @@ class DjangoApp(_app.App):
 
         try:
             return bool(self._outbox or await sync_to_async(has_transaction)())
-        except asyncio.CancelledError:  # a view has returned, for example. Like any send, it makes its first attempt
+        except asyncio.CancelledError:
+            # The caller was cancelled, for example because its view has returned. As with any cancelled send, the first
+            # attempt is still made.
             with contextlib.suppress(GatewayError):
                 await sync_to_async(threads.without_retries)(send)
             raise
@@ -296,7 +311,8 @@ class DjangoApp(_app.App):
         for name in names:
             self.queue(name)._serve()
         queue, most = self.queue(names[0]), max(_app.ATTEMPTS, *attempts.values())
-        limits = self._limits_for(names) if self._backend.queues else self._limits  # without QUEUES, any may be used
+        # Without QUEUES, a task may use any queue, so the limits cannot be checked for unknown queue names.
+        limits = self._limits_for(names) if self._backend.queues else self._limits
         callbacks = self._on_dead.callbacks(loads_tasks=True)
         fewest = min(attempts.values())
         return Source(queue._gateway, queue.group, dict.fromkeys(names, most), limits, attempts, fewest, callbacks)

@@ -208,7 +208,7 @@ def test_a_capture_knows_the_jobs_of_the_outbox(drmq_capture: Capture) -> None:
 
 @pytest.mark.parametrize("is_async", [False, True])
 def test_only_what_hooks_have_set_is_undone(drmq_capture: Capture, is_async: bool) -> None:
-    """Django keeps the active language and time zone in a Local."""
+    """The hooks also set a Local of asgiref, because Django keeps the active language and time zone in one."""
     app, local = drmq.App("tasks"), pytest.importorskip("asgiref.local").Local()
     cache, tenant = ContextVar("cache", default=0), ContextVar("tenant", default="")
 

@@ -42,7 +42,7 @@ async def serve_pool() -> None:
 
 @app.task(name="order", attempts=2, backoff="1ms")
 async def order(how: str) -> list[str]:
-    """It returns the tasks that have been cancelled."""
+    """Returns the names of the asyncio tasks that have been cancelled."""
     attempt = drmq.current_job().attempt
     if how == "begin":
         tasks.update(earlier=asyncio.create_task(asyncio.Event().wait()))

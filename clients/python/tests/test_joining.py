@@ -160,7 +160,7 @@ def test_a_request_that_may_have_stored_jobs_is_not_split(posts: Posts) -> None:
     assert posts.sizes() == [2, 2] and all("may have been stored" in str(error) for error in errors)
 
     gather(*(queue.send_async(n, id=n) for n in (1, 2)))
-    ctl("topics alter doubt --max-message-bytes 1K")  # the queue does not know of it yet
+    ctl("topics alter doubt --max-message-bytes 1K")  # the Queue object has cached the earlier limit
     errors = gather(queue.send_async(3, id=3), queue.send_async("x" * 2000, id=4))
     assert posts.sizes() == [2] * 4 and all("may have been stored" in str(error) for error in errors)
     good, bad = gather(queue.send_async(5, id=5), queue.send_async("x" * 2000, id=6))

@@ -23,7 +23,7 @@ SECRET = "5ec2e7"
 
 @pytest.fixture
 def port() -> Iterator[int]:
-    """It refuses connections."""
+    """Yields a port that refuses connections, because it is bound but not listening."""
     with socket.socket() as holder:
         holder.bind(("127.0.0.1", 0))
         yield holder.getsockname()[1]
@@ -76,7 +76,7 @@ def test_a_random_query_means_what_it_does_to_sqlalchemy() -> None:
 
 
 def test_a_mutated_url_that_libpq_can_use_keeps_its_meaning() -> None:
-    """Any other URL either is accepted or gets a ValueError."""
+    """A URL that libpq cannot use must either be accepted or raise ValueError."""
     chance, compared = random.Random(4), 0
     seeds = "a:b@h:5/d?user=c&password=e", "a@[::1]:5,i:6?application_name=b@c", "%2Frun:5/d", "/d?host=/run&ssl=true"
     for _ in range(5000):

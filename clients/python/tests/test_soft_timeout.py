@@ -98,7 +98,8 @@ def test_jobs_share_one_thread_for_their_limits(monkeypatch: pytest.MonkeyPatch)
     for _ in range(100):
         limited(int, 3_600_000)()
     assert not started
-    for _ in range(2):  # the thread is waiting for a later deadline, and then for none
+    # The timers' thread is first waiting for a later deadline, and in the second round for no deadline.
+    for _ in range(2):
         with pytest.raises(drmq.SoftTimeout):
             limited(spin, 20)()
 
@@ -118,5 +119,6 @@ def test_the_attempts_of_a_plain_job_without_an_id(drmq_node: TemporaryNode) -> 
     with queue.worker(handler, attempts=3, backoff="1ms"):
         until(lambda: (info := sent.info()).state in ("done", "gone") and info.attempts_known)
     assert (info := sent.info()).attempts == 3 and info.worker and info.started_at and info.ended_at
-    other = drmq.Queue("plain", group="idle").job(sent.id).info()  # like the state, they are of the deciding group
+    # Another group sees the same attempts, because they come from the group that decides the job's state.
+    other = drmq.Queue("plain", group="idle").job(sent.id).info()
     assert (other.attempts, other.attempts_known) == (3, True)

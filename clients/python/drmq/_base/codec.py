@@ -12,11 +12,14 @@ from uuid import UUID
 TAG = "$type"
 MODEL = "drmq.model"  # see _models.py
 EXACT_INT_MAX = 2**53 - 1  # in JavaScript
-SCALARS = frozenset({str, float, bool, NoneType})  # those whose values are all sent as they are
+SCALARS = frozenset({str, float, bool, NoneType})  # values of these types never need a conversion
 
 
 def has_no_tags(text: str) -> bool:
-    """Whether `unpack` would only copy the value of this JSON. An escape could hide a tag."""
+    """Whether this JSON certainly contains no TAG, so that `unpack` would only copy its value.
+
+    Text with a Unicode escape does not qualify, because the escape could spell a character of the tag.
+    """
     return TAG not in text and "\\u00" not in text
 
 

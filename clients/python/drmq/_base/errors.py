@@ -17,7 +17,7 @@ class GatewayError(Error):
         retriable: Whether the same request may succeed later.
     """
 
-    _was_repeated = False  # so an earlier attempt may have taken effect
+    _was_repeated = False  # if the request was retried, an earlier attempt may have taken effect
 
     def __init__(self, message: str, status: int = 0, problem: dict[str, Any] | None = None) -> None:
         super().__init__(message)
@@ -88,7 +88,11 @@ def leaves_of(error: BaseException) -> list[BaseException]:
 
 
 def sole_error(error: BaseException) -> BaseException:
-    """A group counts as its only exception, or as one of them if all are PermanentFailure or all are Snooze."""
+    """Returns the exception that decides a job's outcome if `error` is an exception group.
+
+    That is the group's only exception, its first if all are PermanentFailure, or the longest Snooze if all are Snooze.
+    Any other error is returned unchanged.
+    """
     leaves = leaves_of(error)
     if len(leaves) == 1 or all(isinstance(leaf, PermanentFailure) for leaf in leaves):
         return leaves[0]

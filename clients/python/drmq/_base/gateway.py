@@ -28,8 +28,10 @@ POLL_SECONDS = 20.0
 CONNECT_SECONDS = 3.0  # if there is another gateway to try
 SILENCE_SECONDS = 5  # likewise: how long its machine may leave packets unacknowledged
 RENEWAL_SECONDS = 60.0  # how long a token file may be late with its next token
-TOKEN = re.compile(r"drmq_[0-9a-f]{16}_\w+|eyJ[\w-]+\.[\w.-]+")  # given by mistake in place of its file's name
-LACKS = ("There is no route for ", 'Unknown field "')  # an old gateway's errors, since no response has its version
+# Matches a token, so that an error can mask one that was passed by mistake as the name of the token file.
+TOKEN = re.compile(r"drmq_[0-9a-f]{16}_\w+|eyJ[\w-]+\.[\w.-]+")
+# A gateway that is too old for this library is recognized by these errors, because responses carry no version.
+LACKS = ("There is no route for ", 'Unknown field "')
 
 type Idle = list[tuple[http.client.HTTPConnection, int, float]]  # with the process id and the time of last use
 
@@ -115,12 +117,13 @@ class Endpoint:
 
     def __init__(self, url: str, ca: str | None, connect_seconds: float, headers: Mapping[str, str]) -> None:
         self.connect_seconds, is_valid = connect_seconds, False
-        with contextlib.suppress(ValueError):  # its message can quote a password
+        with contextlib.suppress(ValueError):  # the error is not passed on, because it can quote a password
             self._parts = parts = urlsplit(url)
             is_valid = (parts.port or 0) >= 0 and parts.scheme in ("http", "https") and "@" not in parts.netloc
         if not is_valid or not parts.hostname:
             raise ValueError("The URL must look like http://127.0.0.1:8080; pass a login as a token")
-        # For messages. A query may have a token, and a password with a slash ends in the path.
+        # Error messages show this form of the URL. It omits the query, which may contain a token. A URL with "@" is not
+        # shown at all, because a password with a slash would be parsed as part of the path.
         self.url = "the gateway" if "@" in url else re.split("[?#]", url)[0]
         self._headers = {"Content-Type": "application/json", **headers}
         self._tls = Trust(ca) if self._parts.scheme == "https" else None
@@ -183,7 +186,8 @@ class Endpoint:
             raise GatewayError(f"The response from {self.url} has status {status} and is not a JSON object", status)
         if status >= 300 and str(reply.get("detail")).startswith(LACKS):
             text = f"This library needs DRMQ 0.10.0 or later at {self.url}. Upgrade the gateway, or check the URL"
-            raise GatewayError(f"{text}. {reply['detail']}", 501, reply)  # a 404 would pass for a missing job
+            # The status becomes 501, because a caller would take a 404 to mean that the job does not exist.
+            raise GatewayError(f"{text}. {reply['detail']}", 501, reply)
         if status >= 300:
             raise GatewayError(reply.get("detail", f"Status {status} from {self.url}"), status, reply)
         return reply
@@ -246,7 +250,8 @@ class Gateway:
         """Repeats an idempotent request for `seconds`, and on every gateway. A long poll may take `wait` seconds."""
         deadline, failures = time.monotonic() + seconds, 0
         if call := this_thread.call:
-            if wait:  # a cancelled call still makes its first attempt, but starts no further long poll
+            if wait:
+                # A cancelled call still makes its first attempt, unless that is a long poll: pause() raises here.
                 pause(0)
             if outage := self._outage:  # the time in the pool's queue counts, or that queue would grow without limit
                 deadline -= call.queued_seconds

@@ -33,9 +33,10 @@ def lacks_handler(record: logging.LogRecord) -> bool:
 
 
 def log_to_stderr() -> None:
-    """Writes the lines, from INFO, for which the app has no handler. A logger with a handler behaves as before.
+    """Sends log records of level INFO and above to stderr if the app has no handler for them.
 
-    Times are in UTC, because Django changes the zone of the children.
+    A logger that has a handler behaves as before. Times are in UTC, because Django changes the time zone of the child
+    processes.
     """
     log.disabled = False  # an app's dictConfig disables the loggers that exist already
     if logging.root.handlers:

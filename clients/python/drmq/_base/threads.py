@@ -32,7 +32,8 @@ class Call:
 
     def __init__(self, outlives_caller: bool, loop: asyncio.AbstractEventLoop) -> None:
         self.loop, self._begin = loop, time.monotonic()
-        self._droppable: Future[Any] | None = None  # if it may have to wait for a free thread
+        # The call's future, if `abandon` may cancel it before it starts. None if the call must start in any case.
+        self._droppable: Future[Any] | None = None
         self.outlives_caller, self.queued_seconds = outlives_caller, 0.0
         self.abandoned: Future[Any] = Future()
         self.requests: asyncio.Queue[tuple[Awaitable[Any], Future[Any]] | None] = asyncio.Queue()
@@ -63,7 +64,10 @@ class Call:
             self.loop.call_soon_threadsafe(self.requests.put_nowait, request)
 
     def await_in_caller[T](self, value: Awaitable[T], may_move: bool = False) -> T:
-        """With `may_move`, a coroutine runs in this thread if the caller was cancelled before it could start it."""
+        """Awaits the value on the caller's event loop, and returns its result.
+
+        With `may_move`, if the caller is cancelled before it has started the coroutine, this thread runs it instead.
+        """
         reply: Future[T] = Future()
         self.post((value, reply))
         wait([reply, self.abandoned], return_when=FIRST_COMPLETED)
@@ -82,7 +86,7 @@ class Call:
 
 class ThisThread(threading.local):
     call: Call | None = None
-    is_cancelled = False  # in `without_retries`
+    is_cancelled = False  # True while `without_retries` runs, so that `pause` raises instead of waiting for a retry
 
 
 this_thread = ThisThread()
@@ -108,9 +112,10 @@ def without_retries[T](function: Callable[..., T], *args: Any) -> T:
 
 
 async def in_thread[T](function: Callable[[], T], name: str) -> T:
-    """Pools are separate, so that calls which wait for one server do not delay those for another.
+    """Runs the function in a thread of the pool `name`, and returns its result.
 
-    A cancelled call still makes its first attempt, unless it is waiting for a free thread or uses the outbox.
+    Each server has its own pool, so that calls which wait for one server do not delay those for another. A cancelled
+    call still makes its first attempt, unless it is waiting for a free thread or uses the outbox.
     """
     call = Call(outlives_caller=name != DATABASE, loop=asyncio.get_running_loop())
     future = call.submit(function, name)

@@ -78,7 +78,10 @@ def share_while(value: Awaitable[None]) -> None:
 
 
 def lend_to_asgiref(loop: asyncio.AbstractEventLoop) -> None:
-    """Makes async_to_sync use the loop when this thread calls it. It has no argument for that."""
+    """Makes async_to_sync run coroutines on `loop` when this thread calls it.
+
+    This sets a thread-local variable of asgiref, because async_to_sync has no parameter for the loop.
+    """
     caller = importlib.import_module("asgiref.sync").SyncToAsync.threadlocal
     caller.main_event_loop, caller.main_event_loop_pid = loop, os.getpid()
 
@@ -94,7 +97,8 @@ def run(value: Awaitable[Any]) -> Any:
         return own_loop().loop.run_until_complete(value)
     if not loop:
         own_loop().move_to_background()
-    # async_to_sync keeps the ORM's calls in this thread, whose connections are checked.
+    # async_to_sync is used because it runs the ORM's calls in this thread. The worker checks only the database
+    # connections of the job's thread.
     asgiref = importlib.import_module("asgiref.sync")
     caller = vars(asgiref.SyncToAsync.threadlocal)
     before = caller.copy()  # a sender may be a view, whose thread has the loop of its server
@@ -194,7 +198,8 @@ def end(job: Job) -> None:
 def finish_in_sender(value: object) -> None:
     """Awaits the value of a before_send hook, if possible on the sender's loop.
 
-    An asyncio task runs by itself. It is awaited only if its loop is the one that runs the hooks, and is not blocked.
+    If the value is an asyncio task, it runs without being awaited. It is therefore awaited only if it belongs to the
+    loop that runs the hooks, and the sender is not blocking that loop.
     """
     if not inspect.isawaitable(value):
         return
@@ -204,7 +209,8 @@ def finish_in_sender(value: object) -> None:
         return
     if call:
         call.await_in_caller(value, may_move=True)
-    elif blocked:  # a plain call, such as `chain`, is blocking it
+    elif blocked:
+        # A synchronous call, such as `chain`, is blocking this thread's loop, so another thread awaits the value.
         with ThreadPoolExecutor(1) as pool:
             pool.submit(copy_context().run, lambda: asyncio.run(awaited(value))).result()
     else:

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""If one coroutine of an `asyncio.gather` fails, the others continue. They must end with the attempt.
+"""Cancels the remaining coroutines of a failed `asyncio.gather` when the job's attempt fails.
 
-Other tasks are left alone, because they may serve a connection pool. asyncio has no public way to tell the two apart.
+If one coroutine of a gather fails, asyncio lets the others continue, so they would outlive the attempt. The handler's
+other tasks are left alone, because they may serve a connection pool. This module inspects private attributes, because
+asyncio has no public way to tell whether a task is part of a gather.
 """
 
 import asyncio
@@ -15,7 +17,8 @@ from .._base.log import log
 
 CANCEL_SECONDS = 5.0
 
-creator: ContextVar[object] = ContextVar("drmq_creator")  # the job, which the tasks that its handler creates inherit
+# The job whose handler is running. The asyncio tasks that the handler creates inherit the value.
+creator: ContextVar[object] = ContextVar("drmq_creator")
 
 
 def is_abandoned(task: asyncio.Task[Any]) -> bool:
@@ -43,5 +46,6 @@ async def cancel_rest(handler: Awaitable[Any], job: object) -> Any:
                 log.warning("Job %s has failed, but a coroutine of its gather() ignores the cancellation", job)
         raise
     finally:
-        with contextlib.suppress(ValueError):  # the garbage collector closes a coroutine in another context
+        # reset() raises ValueError if the garbage collector closes this coroutine, because that is another context.
+        with contextlib.suppress(ValueError):
             creator.reset(token)

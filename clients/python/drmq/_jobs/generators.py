@@ -12,7 +12,10 @@ ADVICE = "A handler must be a plain or an async function without yield"
 
 
 def check_handler(handler: Any) -> None:
-    """Rejects the obvious case before any job has failed. A generator with types.coroutine is awaited, and does run."""
+    """Rejects a handler that is a generator function, so that the mistake shows before any job fails.
+
+    A generator with the decorator types.coroutine is accepted, because it is awaited, and so does run.
+    """
     function = handler.__func__ if inspect.ismethod(handler) else handler
     flags = function.__code__.co_flags if type(function) is FunctionType else 0
     if flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR) and not flags & inspect.CO_ITERABLE_COROUTINE:
@@ -33,7 +36,8 @@ def checked(value: Any) -> Any:
     if type(value) is CoroutineType and inspect.getcoroutinestate(value) == inspect.CORO_CREATED:
         value.close()
         raise PermanentFailure(f"The body of the coroutine {value.__qualname__} has not run. The handler must await it")
-    body = getattr(value, "gen", None) if type(value).__module__ == "contextlib" else value  # as of @contextmanager
+    # A function with @contextmanager returns an object that keeps the generator in its attribute `gen`.
+    body = getattr(value, "gen", None) if type(value).__module__ == "contextlib" else value
     if type(body) not in (GeneratorType, AsyncGeneratorType) or not is_unstarted(body):
         return value
     generator: Any = body

@@ -38,7 +38,10 @@ def around(hook: Callable[[Job], Any]) -> Around:
 
 
 def isolate(run: Callable[[Job], None], job: Job) -> None:
-    """Undoes what the job's hooks set in context variables. Those that only its handler has set keep their values."""
+    """Runs the job in a copy of the context, so that what its hooks set in context variables ends with the job.
+
+    A variable that only the handler has set is copied back, and so keeps its value for later jobs.
+    """
     context, job._handler_variables = copy_context(), {}
     try:
         context.run(run, job)

@@ -96,7 +96,7 @@ class Policy(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """Jobs of one queue share a request if their outcomes differ at most in `reason`."""
+    """How an attempt is reported. Jobs of a queue share a request if their outcomes differ at most in `reason`."""
 
     route: str
     fields: str = ""
@@ -107,8 +107,8 @@ class Outcome(NamedTuple):
     is_excusable: bool = False  # a stop signal has reached the job's programs or its process
     is_snoozed: bool = False
     reason: str = ""  # of a nack, as JSON
-    has_reasons: bool = False  # they have moved to the jobs
-    is_exhausted: bool = False  # it is rejected because its task has no attempt left
+    has_reasons: bool = False  # whether `reason` was moved to each Job._reason, so that the jobs can share a request
+    is_exhausted: bool = False  # whether the job is dead-lettered because its task has no attempt left
 
     def end(self) -> str | None:
         """How the job's run has ended, if it counts as one."""
@@ -184,7 +184,8 @@ class Job:
     @functools.cached_property
     def data(self) -> Any:
         """The job's value, decoded from JSON."""
-        return json.loads(self._message.get("value") or "")  # a task has taken the first copy for its arguments
+        # This runs a second time if App._call has passed the first value to the task and deleted the property.
+        return json.loads(self._message.get("value") or "")
 
     @property
     def own_id(self) -> str | None:
@@ -204,7 +205,8 @@ class Job:
         """The headers that are text. Of a repeated one, it has the last value."""
         headers = self._message["headers"]
         pairs = headers.items() if isinstance(headers, dict) else ((one["key"], one["value"]) for one in headers)
-        pairs = (pair for pair in pairs if pair[0] != values.PARENT_HEADER)  # a handler may pass its headers on
+        # The parent header is hidden, because a handler that copies its headers to another job would copy it too.
+        pairs = (pair for pair in pairs if pair[0] != values.PARENT_HEADER)
         last = ((name, value[-1] if isinstance(value, list) else value) for name, value in pairs)
         return {name: value for name, value in last if isinstance(name, str) and isinstance(value, str)}
 
@@ -261,7 +263,8 @@ class Job:
             return
         text, problem = encode_result(value, pack)
         if problem:
-            if BATCH_HEADER not in self.headers:  # a batch stores results that nobody has asked for
+            # A job of a batch gets no warning, because a batch stores every result, even if nobody reads it.
+            if BATCH_HEADER not in self.headers:
                 log.warning("Job %s has succeeded, but result() will raise an error. %s", self, problem)
             text = encode({"$type": UNSTORED, "value": problem[:REASON_BYTES_MAX]})
         self._result = encode({"value": text, "keep_ms": min(int(keep), KEEP_MS_MAX)})
@@ -340,7 +343,7 @@ class TaskJob(Job):
 
 
 def encode_result(value: object, pack: Callable[[object], object]) -> tuple[str, str]:
-    """Returns the value's JSON, and the reason if that cannot be stored."""
+    """Returns the value's JSON and an error message, which is empty if the result can be stored."""
     try:
         size = len((text := encode(pack(value))).encode())
     except Exception as error:

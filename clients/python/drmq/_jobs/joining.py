@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Joins the single sends of one turn of an event loop in one request. joining.ts has the same rules for Node.
+"""Combines the single sends of one iteration of an event loop into one request. joining.ts does the same for Node.
 
-A request is repeated unchanged under its key, until all of its callers are cancelled. One job must not fail the others,
-so a rejected request is halved, but only if it is known to have stored nothing. The brokers can reject a request after
-storing a part of it, so a job that may exceed the queue's size limit is sent alone.
+A request is retried unchanged, with the same idempotency key, until all of its callers are cancelled. If a request is
+rejected and is known to have stored nothing, each half of it is sent again, so that one invalid job does not fail the
+others. A job that may exceed the queue's size limit is sent alone, because the brokers could reject its request after
+storing some of the other jobs.
 """
 
 import asyncio
@@ -19,9 +20,9 @@ from .._base.errors import GatewayError
 from .messages import BATCH_BYTES, BATCH_JOBS, Kind
 
 TURN_SECONDS = 0.5  # how long a request waits for a loop that is blocked or has stopped
-LOOKUP_SECONDS = 3.0  # for the queue's size limit
-RECORD_BYTES = 200  # the most that a stored job has beyond its message
-REJECTIONS = (400, 413)  # the statuses that one job can cause
+LOOKUP_SECONDS = 3.0  # the timeout of the request for the queue's size limit
+RECORD_BYTES = 200  # the maximum number of bytes by which a stored job exceeds its message
+REJECTIONS = (400, 413)  # the statuses with which one invalid job can fail a whole request
 
 type Result = dict[str, Any] | BaseException
 
@@ -50,7 +51,8 @@ def is_atomic(sends: list[Send], kind: Kind) -> bool:
 
 
 def has_stored_nothing(error: GatewayError, sends: list[Send], kind: Kind) -> bool:
-    is_too_large = error.status == 413 and (not error.problem or "--max-body" in str(error))  # a proxy sends no problem
+    # A 413 without an error object comes from a proxy, so the request has not reached the gateway.
+    is_too_large = error.status == 413 and (not error.problem or "--max-body" in str(error))
     is_unsent = is_too_large or str(error).endswith("Nothing was sent.")
     return not error._was_repeated and (is_unsent or is_atomic(sends, kind))
 
@@ -71,7 +73,7 @@ def deliver(queue: Destination, sends: list[Send], kind: Kind) -> list[Result]:
 
 
 class Request:
-    """It takes further jobs until the loop's turn has ended."""
+    """One request for several sends. It accepts further jobs until the current iteration of the loop has ended."""
 
     def __init__(self, key: tuple[Any, ...], queue: Destination, kind: Kind, call: threads.Call) -> None:
         self._key, self._queue, self._kind, self.call = key, queue, kind, call
@@ -135,7 +137,9 @@ class Request:
 
 
 class Open:
-    lock = threading.RLock()  # the garbage collector can close a coroutine at any time
+    # The lock is reentrant, because the garbage collector can close a coroutine while this thread holds the lock, and
+    # the coroutine then calls Request.leave.
+    lock = threading.RLock()
     requests: dict[tuple[Any, ...], Request] = {}  # noqa: RUF012
 
     @classmethod
@@ -152,7 +156,9 @@ def join(
 ) -> tuple[Request, int]:
     """Returns the job's request and its index there. The caller of the first job must run the request."""
     send = Send(message, job_key, len(message if message.isascii() else message.encode()))
-    # A compacted queue rejects jobs without a key. A thread must not wait for a request that still needs a thread.
+    # Jobs with and without a key get separate requests, because a compacted queue rejects the latter. So do sends from
+    # the loop and from a pool's thread, because such threads could fill the pool while they wait for a request that has
+    # yet to get a thread.
     key = queue, kind, job_key is None, loop, threads.this_thread.call is None
     with Open.lock:
         if (request := Open.requests.get(key)) and (index := request.add(send)) is not None:
@@ -167,7 +173,7 @@ def join(
 
 
 def unwrap(result: Result) -> dict[str, Any]:
-    """Each caller gets an error of its own, because raising one changes its traceback."""
+    """Returns the result, or raises it. A GatewayError is copied, because raising it changes its traceback."""
     if isinstance(result, GatewayError):
         raise copy.copy(result) from result.__cause__
     if isinstance(result, BaseException):
@@ -181,7 +187,8 @@ async def send_on_loop(queue: Destination, kind: Kind, message: str, job_key: ob
     request.futures.append(future := loop.create_future())
     try:
         if index == 0:
-            request.call.submit(request.run, pool)  # if this fails, no other send may join the request
+            # This is inside the try, so that a failure closes the request before another send joins it.
+            request.call.submit(request.run, pool)
         result = await future
     except BaseException:
         request.leave()
@@ -190,7 +197,7 @@ async def send_on_loop(queue: Destination, kind: Kind, message: str, job_key: ob
 
 
 def send_in_thread(queue: Destination, kind: Kind, message: str, job_key: object, call: threads.Call) -> dict[str, Any]:
-    """For a send that needs a thread of its own, because its hooks or Django's ORM can block."""
+    """Like `send_on_loop`, for a send that runs in a pool's thread because its hooks or Django's ORM can block."""
     request, index = join(queue, kind, message, job_key, call.loop)
     call.abandoned.add_done_callback(request.leave)
     if index == 0:

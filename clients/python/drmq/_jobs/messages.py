@@ -24,7 +24,8 @@ from .._base.values import (
 
 BATCH_JOBS = 1000
 BATCH_BYTES = 1 << 20
-CONVERTED_KEY = re.compile(r'"(?:[-+.e0-9]+|true|false|null)":')  # only such data needs check_keys
+# Matches a JSON key that may have been a number, a bool or None. Data without a match needs no check_keys.
+CONVERTED_KEY = re.compile(r'"(?:[-+.e0-9]+|true|false|null)":')
 
 
 @dataclass(frozen=True)
@@ -69,8 +70,8 @@ class Kind(NamedTuple):
     has_ids: bool
     until_finished: bool
     replace: bool
-    # Only for joined sends. The brokers can reject a whole request for one such job: at limits.delayed, or if the queue
-    # is compacted.
+    # The following fields only keep such jobs apart when single sends are combined. One of them could otherwise cause
+    # the whole request to be rejected, if limits.delayed is reached or the queue is compacted.
     is_delayed: bool = False
     expires: bool = False
 
@@ -80,13 +81,16 @@ class TaskData(dict[str, Any]):
 
 
 class Encoded(NamedTuple):
-    """TaskData as JSON. The garbage collector would visit every list and dict of the jobs that wait to be sent."""
+    """TaskData that is already encoded as JSON.
+
+    Jobs wait to be sent in this form, because the garbage collector would otherwise visit all their lists and dicts.
+    """
 
     text: str
 
 
 def check_keys(value: object) -> None:
-    """JSON would turn other keys into strings."""
+    """Rejects a dict with a key that is not a string, because JSON would silently turn the key into one."""
     if isinstance(value, dict | frozendict):
         for key in value:
             if not isinstance(key, str):

@@ -10,7 +10,7 @@ from pathlib import Path
 from types import CodeType
 from typing import Any, NamedTuple
 
-SCRIPTS = "__main__", "__mp_main__"  # the second is its name in a child of multiprocessing
+SCRIPTS = "__main__", "__mp_main__"  # the module names of a script; the second applies in a child of multiprocessing
 
 
 def script_of(function: Callable[..., Any]) -> Path | None:
@@ -49,7 +49,7 @@ def check_script(function: Callable[..., Any]) -> str | None:
 
 class Definition(NamedTuple):
     function: Callable[..., Any]
-    module: CodeType | None  # the module's code that was running; each import has an object of its own
+    module: CodeType | None  # the code of the module that was being imported; each import creates a new code object
 
 
 def definition_of(function: Callable[..., Any]) -> Definition:
@@ -58,7 +58,7 @@ def definition_of(function: Callable[..., Any]) -> Definition:
 
 
 def is_repeated(old: Definition, new: Definition) -> bool:
-    """Whether the jobs that are sent to the old function may run the new one."""
+    """Whether `new` defines the same function as `old` again, so that it may run the jobs that are sent to `old`."""
     if old.module and new.module and old.module is not new.module:
         if os.path.realpath(old.module.co_filename) == os.path.realpath(new.module.co_filename):
             return True

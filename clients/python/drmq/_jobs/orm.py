@@ -11,14 +11,19 @@ HANDLERS = {"django.core.cache": "caches", "django.tasks": "task_backends"}
 
 class ThisThread(threading.local):
     def __init__(self) -> None:
-        self.backends: dict[tuple[str, str], tuple[Any, Any]] = {}  # by module and alias, each with its storage
+        # Maps a module and an alias to the handler's storage (`_connections`) and the back end that was in it.
+        self.backends: dict[tuple[str, str], tuple[Any, Any]] = {}
 
 
 this_thread = ThisThread()
 
 
 def handlers() -> Iterator[tuple[str, Any]]:
-    """Django keeps these back ends, with their connections, in a context variable, which may end with the job."""
+    """Yields Django's handlers of caches and of task back ends, if they are in use.
+
+    They keep their back ends in a context variable, which may end with the job. `keep_backends` and `lend_backends`
+    carry the back ends over to the thread's next job, so that their connections are reused.
+    """
     for module, name in HANDLERS.items():
         if (handler := getattr(sys.modules.get(module), name, None)) is not None and "settings" in vars(handler):
             yield module, handler
@@ -28,7 +33,8 @@ def lend_backends() -> None:
     for module, handler in handlers():
         for alias in handler:
             storage, backend = this_thread.backends.get((module, alias), (None, None))
-            if storage is handler._connections and not hasattr(storage, alias):  # a test may have changed the settings
+            # If a test has changed the settings, the handler has a new storage, and the kept back end is out of date.
+            if storage is handler._connections and not hasattr(storage, alias):
                 handler[alias] = backend
 
 

@@ -22,9 +22,10 @@ from .._base.values import encode
 
 POLLS_MAX = 8  # for one queue
 JOBS_MAX = 1000  # in a request
-# If no request has returned in this time, one is ended early, so that it can take the jobs that have none.
+# If all pollers stay busy for this long, the smallest request is ended early, so that it can be repeated with the jobs
+# that are in no request yet.
 PATIENCE_SECONDS = 0.01
-RECHECK_SECONDS = 60.0  # how long a gateway is taken to lack the route
+RECHECK_SECONDS = 60.0  # if a gateway lacks the route for several results, it is tried again after this time
 
 type Report = dict[str, Any]
 
@@ -44,7 +45,7 @@ class Poller:
     def __init__(self) -> None:
         self.gateway: Gateway | None = None
         self.waiters: list[Waiter] = []
-        self.was_interrupted = False  # since its last error
+        self.was_interrupted = False  # whether `_find_poller` has ended its request, so that the next error is expected
 
 
 class ResultWaits:
@@ -58,10 +59,10 @@ class ResultWaits:
         self._lacks_route_until = 0.0
 
     async def until(self, position: str, deadline: float) -> Report | None:
-        """Returns the gateway's report on a job that has ended.
+        """Waits for the job to end, and returns the gateway's report on it.
 
-        It returns None at the deadline and after any error. The caller then asks about its job alone, and so gets an
-        error of its own.
+        It returns None at the deadline and after any error. The caller then sends a request for its job alone, so that
+        any error that it raises concerns that job.
         """
         if time.monotonic() < self._lacks_route_until:
             return None
@@ -75,7 +76,7 @@ class ResultWaits:
         return None
 
     def _ensure_thread(self) -> None:
-        """The caller has the lock."""
+        """Starts a thread for the queued jobs, unless one is starting already. The caller has the lock."""
         if self._queued and not self._is_starting:
             threading.Thread(target=self._serve, name="drmq-results", daemon=True).start()
             self._is_starting = True
@@ -86,7 +87,7 @@ class ResultWaits:
                 self._poll(poller)
 
     def _find_poller(self) -> Poller | None:
-        """Returns None if busy pollers have taken all jobs."""
+        """Waits for an idle poller and returns it. Returns None if busy pollers have taken the queued jobs."""
         has_waited = False
         while True:
             with self._lock:
@@ -122,7 +123,7 @@ class ResultWaits:
             poller.gateway = poller.gateway or Gateway(*self._address)
             reply = poller.gateway.once("POST", self._path, body, timeout=POLL_SECONDS + RESPONSE_SECONDS)
             ended = {report["job"]: report for report in reply["results"]}
-        except Exception as error:  # no waiter may be left behind
+        except Exception as error:  # any error must end the waits, or they would hang
             if poller.was_interrupted:
                 poller.was_interrupted = False
                 return
@@ -132,7 +133,9 @@ class ResultWaits:
         for waiter in poller.waiters:
             if waiter.position in ended:
                 waiter.end(ended[waiter.position])
-        if not ended:  # these jobs are slow, so those that have no request go first
+        if not ended:
+            # The request timed out or found no ended job. Its jobs go to the end of the queue, so that the jobs that
+            # are in no request yet get their turn.
             with self._lock:
                 self._queued.extend(poller.waiters)
                 poller.waiters = []

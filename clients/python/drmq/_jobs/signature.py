@@ -10,7 +10,7 @@ VARIADIC = inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD
 
 
 def signature_of(function: Callable[..., Any], follow_wrapped: bool = True) -> inspect.Signature:
-    """Annotations may name classes that do not exist yet, or only for a type checker."""
+    """Like inspect.signature, but annotations may name classes that are defined later or only for a type checker."""
     return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)
 
 
@@ -20,9 +20,10 @@ def may_supply_arguments(function: Callable[..., Any]) -> bool:
 
 
 def left_to_decorator(function: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) -> list[str] | None:
-    """For arguments that the function itself rejects. Returns None if its decorator cannot accept them either.
+    """Checks whether a decorator may accept arguments that do not fit the signature of the function that it wraps.
 
-    Otherwise it returns the missing parameters, unless the decorator's own signature shows that none is missing.
+    Returns None if it cannot. Otherwise it returns the required parameters that have no argument, which the decorator
+    would have to supply. That list is empty if the decorator's signature has no *args or **kwargs.
     """
     if not may_supply_arguments(function):
         return None

@@ -35,7 +35,10 @@ class SoftCancellation(SoftTimeout, asyncio.CancelledError):
 
 
 class SoftInterrupt(SoftTimeout, KeyboardInterrupt):
-    """psycopg cancels a query only if it sees this base class. click and asyncio would take it for Ctrl-C."""
+    """A SoftTimeout for a thread that waits in psycopg, which cancels its query only for a KeyboardInterrupt.
+
+    It is not used elsewhere, because click and asyncio would take it for Ctrl-C.
+    """
 
     __module__ = "drmq._soft_timeout"
 
@@ -47,7 +50,8 @@ def is_in(frame: types.FrameType | None, module: str, function: str) -> bool:
 class Timers:
     """One thread waits for all deadlines of the process.
 
-    An exception can be raised anywhere in a job's thread, so that thread takes no lock that a later job needs.
+    A job's thread takes no lock here that a later job needs, because a SoftTimeout can be raised at any point in that
+    thread, and could leave the lock held.
     """
 
     def __init__(self) -> None:
@@ -83,14 +87,16 @@ class Timers:
                 self._next_check = min(self._next_check, self._earlier.get(timeout=seconds))
             if (now := time.monotonic()) < self._next_check:
                 continue
-            self._next_check = math.inf  # from here on, each new deadline is in the queue
+            # While this is infinite, `add` puts each new deadline in `_earlier`, so the scan below cannot miss one.
+            self._next_check = math.inf
             for action, deadline in self._deadlines.copy().items():
                 if deadline > now:
                     self._next_check = min(self._next_check, deadline)
                 elif self.cancel(action):
                     try:
-                        threading.Thread(target=action, daemon=True).start()  # it can block
-                    except RuntimeError:  # the process may have no more threads
+                        # The action gets its own thread, because it can block, which would delay other deadlines.
+                        threading.Thread(target=action, daemon=True).start()
+                    except RuntimeError:  # no further thread can be started
                         action()
 
 
@@ -100,10 +106,11 @@ if hasattr(os, "register_at_fork"):
 
 
 class Signal:
-    """It interrupts the main thread. Handlers may use SIGALRM themselves."""
+    """The signal that interrupts the main thread. It is not SIGALRM, because a job's handler may use that one."""
 
-    number = 0  # 0 until it is handled
-    conditions: ClassVar[deque[tuple[JobThread, Callable[[], bool]]]] = deque()  # of the signals on their way
+    number = 0  # the signal's number, or 0 until its handler is installed
+    # One item for each signal that was sent but not handled yet. The signal raises only if its condition still holds.
+    conditions: ClassVar[deque[tuple[JobThread, Callable[[], bool]]]] = deque()
 
     @classmethod
     def handled(cls) -> int:
@@ -123,7 +130,8 @@ class Signal:
 class JobThread:
     """The thread that has created this object.
 
-    A signal also interrupts a system call, but Python handles signals only in the main thread.
+    The main thread is interrupted with a signal, because that also interrupts a system call. Any other thread gets an
+    asynchronous exception, because Python handles signals only in the main thread.
     """
 
     def __init__(self) -> None:
@@ -140,7 +148,7 @@ class JobThread:
         return next((frame for frame in self.frames() if is_in(frame, "psycopg.connection", "wait")), None)
 
     def interrupt_after(self, seconds: float, condition: Callable[[], bool]) -> Callable[[], None]:
-        """Returns the argument for `timers.cancel`."""
+        """Interrupts the thread after `seconds` if `condition` then holds. Returns the argument for `timers.cancel`."""
         timers.add(seconds, action := lambda: self._interrupt(condition))
         return action
 
@@ -155,7 +163,8 @@ class JobThread:
             error = SoftInterrupt if query else SoftTimeout
             ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._id), ctypes.py_object(error))
         time.sleep(GRACE_SECONDS)
-        if query and query is self.query():  # psycopg's C code lets the exception in only when the query has ended
+        if query and query is self.query():
+            # psycopg's C code delays the exception until the query has ended, so the query is cancelled on the server.
             connection = query.f_locals["self"]
             try:
                 getattr(connection, "cancel_safe", connection.cancel)()
@@ -166,7 +175,7 @@ class JobThread:
 def limited(function: Callable[..., Any], ms: int | None) -> Callable[..., Any]:
     """Returns a function with the time limit, which also covers the awaitable that it may return.
 
-    The caller is the job's thread.
+    It must be called in the job's thread, because that is the thread that will be interrupted.
     """
     if ms is None:
         return function
@@ -209,15 +218,21 @@ def awaited_call(value: object) -> dict[str, Any]:
 
 
 def interrupt_abandoned_call(thread: JobThread) -> None:
-    """With Django, sync_to_async runs in the job's thread. The queries of the clean-up would wait behind that call."""
+    """Interrupts the job's thread if it is still in a call of sync_to_async that no coroutine awaits any more.
+
+    With Django, sync_to_async runs in the job's thread, so the queries of the handler's clean-up would otherwise have
+    to wait for the abandoned call.
+    """
     frames = (frame for frame in thread.frames() if is_in(frame.f_back, "asgiref.current_thread_executor", "run"))
     if not (frame := next((frame for frame in frames if is_in(frame, "asgiref.sync", "thread_handler")), None)):
         return
-    mark = frame.f_locals.get("task_context")  # a list that both sides of the call have
+    # The thread and the awaiting coroutine share this list, so its identity shows which coroutine awaits the call.
+    mark = frame.f_locals.get("task_context")
 
     def check() -> None:
         if not any(awaited_call(task.get_coro()).get("task_context") is mark for task in asyncio.all_tasks()):
-            thread.interrupt_after(0, lambda: frame in thread.frames())  # nothing has shielded it
+            # No task awaits the call. One still would if the call were protected by asyncio.shield.
+            thread.interrupt_after(0, lambda: frame in thread.frames())
 
     asyncio.get_running_loop().call_later(GRACE_SECONDS, check)
 

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The option outbox. No error may quote it, because it can contain a password, and those of libpq often do."""
+"""Parses the option outbox.
+
+No error may quote the option, because it can contain a password. The errors of libpq often do quote it.
+"""
 
 import contextlib
 import importlib
@@ -33,11 +36,15 @@ def requote(text: str, decode: Callable[..., str] = unquote) -> str:
 
 
 def translate_query(query: str, is_sqlalchemy: bool) -> str:
-    """SQLAlchemy repeats host=NAME:PORT for several servers, and asyncpg has another name for sslmode."""
+    """Translates the query of a URL for libpq.
+
+    SQLAlchemy repeats host=NAME:PORT for several servers, which libpq takes as lists of hosts and ports. asyncpg uses
+    the name ssl for sslmode.
+    """
     pairs = [(name, value) for name, _, value in (one.partition("=") for one in query.split("&") if one)]
     if is_sqlalchemy:  # it reads + as a space, and ignores a parameter without a value
         pairs = [(name, requote(value, unquote_plus)) for name, value in pairs if value]
-    else:  # libpq rejects these characters, which are common in the parameter options
+    else:  # libpq rejects an unescaped = or space, and both are common in the value of "options"
         pairs = [(name, re.sub(r"=|(?<=\S) +(?=\S)", lambda match: quote(match[0]), value)) for name, value in pairs]
     hosts = [unquote(value) for name, value in pairs if name == "host"]
     parts = [re.fullmatch(r"([\w.-]+)(?::(\d+))?", host) for host in hosts]
@@ -67,20 +74,22 @@ class Dsn:
 
     def _translate(self, rest: str, is_sqlalchemy: bool) -> str:
         login, match = "", LOGIN.fullmatch(rest)
-        has_cut_query = bool(re.match(r"[^@/]*[?&]password=[^/]*@", rest))  # without a path, it is read as a login
-        # SQLAlchemy allows more characters in a password than libpq, which may be reading a port and a path here.
+        # If the URL has no path, libpq takes an @ in the query's password for the end of a login.
+        has_cut_query = bool(re.match(r"[^@/]*[?&]password=[^/]*@", rest))
+        # SQLAlchemy allows characters such as / in a password, and libpq does not. In a URL for libpq, a "password"
+        # that looks like a port and a path is therefore left as it is.
         if match and (is_sqlalchemy or not re.match(r"\d*(,.*)?" + ("[/?]" if "@" in match[1] else "/"), match[2])):
             login, rest = f"{requote(match[1])}:{requote(match[2])}@", match[3]
             if re.match("[^/?]+@", rest):
                 raise ValueError(f"{FORM}. {ENCODING}")
         self._is_ambiguous = has_cut_query or (bool(match) and "@" in rest)
-        if not login and (user := re.match("[^@/]*@", rest)):  # for libpq, it can contain a question mark
+        if not login and (user := re.match("[^@/]*@", rest)):  # libpq allows a question mark in the user name
             login, rest = user[0], rest[user.end() :]
         place, _, query = rest.partition("?")
         return f"postgresql://{login}{place}" + (query and f"?{translate_query(query, is_sqlalchemy)}")
 
     def check(self) -> None:
-        """Raises an error if no attempt to connect could succeed. Without psycopg, the forwarder reports that."""
+        """Raises an error if no attempt to connect could succeed. If psycopg is missing, the forwarder reports it."""
         try:
             psycopg = importlib.import_module("psycopg")
         except ImportError:

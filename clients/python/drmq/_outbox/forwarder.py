@@ -42,7 +42,7 @@ from .tracker import Tracker
 CLAIM_MS = 5000
 CLAIM_QUEUES = 50
 DEFER_MS = 250  # for rule 5
-KEYED_ROWS = 200  # in one request, so that proxies accept the header with their keys
+KEYED_ROWS = 200  # the most rows in a request with Drmq-Row-Keys, because proxies limit the size of a header
 DENIED_SECONDS = 10.0
 POLL_SECONDS, OLD_POLL_SECONDS = 0.08, 0.5  # the earlier schema has a trigger, and no index
 REPORT_SECONDS, REPORT_SECONDS_MAX = 5.0, 60.0
@@ -388,7 +388,8 @@ class Forwarder:
                 self._sender = self._post_report()["sender"]
                 add_sender(database, str(self._sender))
             except GatewayError as error:
-                if (error.retriable or error.status == 501) and not self._sender:  # otherwise the user cannot send
+                # Any other error means that this user may not send, which the send itself then reports.
+                if (error.retriable or error.status == 501) and not self._sender:
                     raise
             self._next_times["sender"] = time.monotonic() + (REGISTER_SECONDS if self._sender else 1)
 
@@ -408,7 +409,8 @@ class Forwarder:
         begin, ready = time.monotonic(), list[Row]()
         try:
             queue = self._queue(name)
-            if not queue._has_tasks() and rows[0].task():  # the task may belong to another app
+            # The row itself shows that the queue gets tasks. This app may not know that, if the task is another app's.
+            if not queue._has_tasks() and rows[0].task():
                 queue._has_tasks = lambda: True
             if any(row.sent_ms for row in rows):
                 queue._created_on = None  # the topic may have been deleted
@@ -479,7 +481,8 @@ class Forwarder:
         return False
 
     def _send(self, queue: Destination, rows: list[Row], headers: dict[str, str]) -> None:
-        # A row's key lets it replace a job, or take the id of a cancelled one, but only once.
+        # With a key, the brokers recognize a row that is sent again. The row then cannot replace a job, or take the id
+        # of a cancelled job, a second time.
         needs_keys = not rows[0].until_finished and any(row.has_chosen_id for row in rows)
         if (needs_keys or rows[0].replaces) and len(rows) > KEYED_ROWS:
             self._send(queue, rows[:KEYED_ROWS], headers)

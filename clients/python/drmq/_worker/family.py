@@ -28,7 +28,10 @@ def spawn(command: list[str], **options: Any) -> subprocess.Popen[bytes]:
 
 
 def reap_orphans() -> None:
-    """For process 1, which inherits every program whose parent has ended. All of its own children come from `spawn`."""
+    """Reaps orphaned programs if this is process 1, which inherits every process whose parent has ended.
+
+    A child that `spawn` did not start is an orphan, because this process starts all of its own children that way.
+    """
     while True:
         try:
             ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT)

@@ -88,7 +88,7 @@ class SignalWait:
         self.end = -math.inf
 
     def hold(self, job: Job, outcome: Outcome) -> bool:
-        """Returns False if the failure must be reported at once."""
+        """Delays the report of a failure. Returns False if the failure must be reported at once instead."""
         now = time.monotonic()
         if now > self.end + SIGNAL_PAUSE_SECONDS and Workers.signals is not Signals.UNHANDLED:
             self.end = now + SIGNAL_SECONDS
@@ -121,8 +121,9 @@ class LeaseHolder:
         self._ahead_seconds = AHEAD_SECONDS
         self._job_seconds = 0.0  # a moving average
         self._pace = Pace()
-        self._requested = 0  # the jobs that further receives have asked for
-        self._preferred_queue: str | None = None  # its job was returned because others took too long, so it goes next
+        self._requested = 0  # the number of jobs requested by the additional receives that are in flight
+        # The queue that receives next, because one of its jobs was released after waiting too long behind other jobs.
+        self._preferred_queue: str | None = None
         self._limited: set[str] = set()  # the queues that have a concurrency
         self._stall_end = 0.0  # when a handler last released the GIL after holding it for long
 
@@ -393,7 +394,9 @@ class LeaseHolder:
         limits = self._source.limits.get(queue, {})
         kind = TaskJob if self._source.task_attempts else Job
         request = self._identity() | {"max_attempts": self._source.attempts[queue], "wait_for_topic": True, **limits}
-        request["runs"] = []  # a gateway that reports no attempts rejects this field before it leases a job
+        # The empty field is a version check: a gateway that is too old to report attempts rejects it, and does so
+        # before it leases any job.
+        request["runs"] = []
 
         def receive_once(count: int, wait_ms: float) -> None:
             nonlocal failures, most, has_backlog
@@ -419,12 +422,14 @@ class LeaseHolder:
             elif messages:
                 self._limited.discard(queue)
             has_backlog = len(messages) == count > 1
-            if has_backlog:  # the jobs were there, so this was the time of a round trip
+            if has_backlog:  # a full response did not wait for jobs, so it measures a round trip
                 self._ahead_seconds = min(max(AHEAD_SECONDS, 2 * (time.monotonic() - begin)), WAITING_SECONDS / 2)
             self._log_notices(queue, notices, reply.get("paused"), reply.get("warning"))
             if messages:
                 has_crashed = self._accept([kind(queue, message) for message in messages], begin)
-                most = 1 if has_crashed else LEASES_MAX  # the next jobs are probably those of the same worker
+                # After a job of a crashed worker, the next ones probably come from that worker too. They are received
+                # one at a time, because each may have to run alone.
+                most = 1 if has_crashed else LEASES_MAX
             elif reply.get("paused"):
                 self._stopping.wait(0.25)
 
@@ -493,10 +498,12 @@ class LeaseHolder:
         return job.attempt < attempts.get(match[1] if match else job.task, attempts.get(None, 0))
 
     def _confirm_spare(self, queue: str, jobs: list[Job]) -> None:
-        """The broker asks for a confirmation from the attempt on that is the last for any task.
+        """Confirms in one request the start of those jobs that have attempts left after this one.
 
-        A job that has further attempts need not wait for its own, so one request confirms all such jobs. If that fails,
-        each is confirmed alone. A gateway of DRMQ 0.10.0 does not say whether an attempt is the group's last.
+        The broker asks for a confirmation from a single attempt number on, the lowest limit of any task. It therefore
+        also asks for jobs of tasks with more attempts. Those can be confirmed early, so that they need no request of
+        their own when they start. If this request fails, each job is confirmed at its start. So is each job from a
+        gateway of DRMQ 0.10.0, which does not say whether an attempt is the group's last.
         """
         spare = [job for job in jobs if job._message.get("last_attempt") is False and self._has_spare_attempt(job)]
         if not spare or self._stopping.is_set():
@@ -579,7 +586,9 @@ class LeaseHolder:
     # Reporting
 
     def _settle(self, job: Job, outcome: Outcome) -> None:
-        if job._is_cancelled and outcome.route != "ack":  # the broker ends the job, and records a nack as an attempt
+        if job._is_cancelled and outcome.route != "ack":
+            # The broker ends a cancelled job after either report, but records a nack as an attempt. Only a job that has
+            # really run is therefore reported with a nack.
             outcome = CANCELLED if job._began and not outcome.is_declined else RELEASE
         elif outcome.is_excusable and self._is_signalled:
             log.warning("Job %s keeps its attempt and will run again, because a signal has stopped its programs", job)
@@ -668,7 +677,7 @@ class LeaseHolder:
         further: deque[threading.Thread] = deque()
         while report := self._next_report():
             _, outcome, jobs = report
-            may_overlap = len(jobs) == LEASES_MAX and not outcome.has_follow_ups  # those must stay in order
+            may_overlap = len(jobs) == LEASES_MAX and not outcome.has_follow_ups  # follow-up jobs must stay in order
             if may_overlap and self._is_distant() and not self._report_failures:
                 self._spawn_beside(further, self._deliver, *report)
             else:
@@ -717,7 +726,10 @@ class LeaseHolder:
             self._has_outcomes.notify()
 
     def _split_by_reason(self, outcome: Outcome, jobs: list[Job]) -> None:
-        """A gateway of DRMQ 0.10.0 takes only one reason, and another may limit the size of a request."""
+        """Queues the jobs of a rejected report again, with one request for each distinct reason.
+
+        A gateway of DRMQ 0.10.0 accepts only one reason in a request, and any gateway may reject a large request.
+        """
         with self._lock:
             for job in jobs:
                 fields, job._reason = f'{outcome.fields},"reason":{job._reason}', ""

@@ -38,12 +38,12 @@ class Callbacks(NamedTuple):
 
 
 def sizes(*texts: str) -> tuple[int, int]:
-    """Returns their bytes as the gateway counts them, and as JSON."""
+    """Returns the total size of the texts in bytes: unescaped, as the gateway counts them, and encoded as JSON."""
     return sum(len(text.encode(errors="replace")) for text in texts), len(encode(texts).encode())
 
 
 def inherited(job: TaskJob) -> dict[str, str]:
-    """The headers that a callback gets, beginning with the trace."""
+    """Returns the headers that a callback inherits. The trace headers come first, in case not all headers fit."""
     pairs = (pair for pair in job.headers.items() if not pair[0].lower().startswith("drmq-"))
     return dict(sorted(pairs, key=lambda pair: pair[0] not in ("traceparent", "tracestate")))
 
@@ -75,7 +75,11 @@ def digest(value: str) -> str:
 
 
 def callback_for(template: Message, queue: str, letter: Message, topic: str | None = None) -> Message:
-    """`letter` is an item of the gateway's list of dead letters, and is stored in `topic`. A Capture has no topic."""
+    """Returns the message of the on_dead callback for a dead letter.
+
+    `letter` is an item of the gateway's list of dead letters, and `topic` is its dead-letter topic, or None in a
+    Capture.
+    """
     position = "{partition}:{offset}".format_map(letter["origin"])
     job = TaskJob(queue, letter | {"delivery": 0, "attempt": 0})
     dead = {
@@ -85,7 +89,8 @@ def callback_for(template: Message, queue: str, letter: Message, topic: str | No
         "own_id": letter.get("id"),
         "error": letter.get("error") or letter.get("stderr") or "",
         "attempts": letter["attempts"],
-        "first": int(SUMMARY_HEADER in job.headers),  # the callback of a batch has no stored first argument
+        # The position of the first stored argument. It is 1 for a batch's callback, whose Batch is not stored.
+        "first": int(SUMMARY_HEADER in job.headers),
     }
     data = json.loads(template["value"])
     own = template.get("headers", {}) | {PARENT_HEADER: f"{queue}/{position}"}

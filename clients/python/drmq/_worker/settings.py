@@ -13,7 +13,7 @@ LIMIT_WARNINGS = {  # by who has stored a limit, and whether this worker has its
 
 
 def differences(source: Source, settings: dict[str, Any]) -> Iterator[str]:
-    """Yields a warning for each."""
+    """Yields a warning for each stored setting that differs from the worker's code."""
     yield from other_attempts(source, settings)
     yield from group_limits(source.group, settings)
     for stored in settings.get("queues", []):
@@ -36,7 +36,8 @@ def group_limits(group: str, settings: dict[str, Any]) -> Iterator[str]:
         if settings.get(name) in (None, "none"):
             continue
         is_by_worker = settings.get("set_by", {}).get(name) == "worker"
-        if name == "per_key" and not is_by_worker:  # the libraries have no option for it, so this is expected
+        if name == "per_key" and not is_by_worker:
+            # The libraries have no option for per_key, so an administrator's setting contradicts nothing in the code.
             continue
         option = name.replace("_", "-")
         author = "another worker" if is_by_worker else "an administrator"

@@ -7,7 +7,7 @@ ends with several jobs, and none is known to be the cause, all keep their attemp
 A job that passes its limit while the event loop is blocked may only have waited for another job. Once the loop runs
 again, it gets one short extension.
 
-While jobs are short, a child also gets spare ones, which wait for a thread. It starts none of them after a deadline,
+While jobs are short, a child also gets spare jobs, which wait in it for a thread. It starts none after its deadline,
 so the parent can take them back even from a child that is blocked. Their slots stay in use until it has dropped them.
 """
 
@@ -27,7 +27,7 @@ from .leases import AHEAD_SECONDS
 from .supervisor import GRACE_SECONDS, IDLE_SECONDS, LIST_SECONDS, Child, Supervisor, WorkerDied
 
 BLOCKED_SECONDS = 1.0  # a child whose event loop has not run for this long gets no jobs
-HELD_UP_SECONDS = 0.5  # after this time, the loop counts as blocked for the time limits
+HELD_UP_SECONDS = 0.5  # if the event loop has not run for this long, an overdue job may get an extension
 
 
 class State(enum.Enum):
@@ -53,12 +53,13 @@ class SharedChild:
         self.unsent: queue.SimpleQueue[list[Place] | None] = queue.SimpleQueue()
         self.state = State.SERVING
         self.has_leftovers = False  # programs that a stopped job has left running
-        self.extended: dict[Job, float] = {}  # the end of each extension, which is infinite until it begins
-        self.stopping: set[Job] = set()  # the jobs that are cancelled, or past their limit
-        self.overdue: list[Job] = []  # those of them that it had when it was killed
+        # When each job's extension of its time limit ends. It is infinite while the event loop is still blocked.
+        self.extended: dict[Job, float] = {}
+        self.stopping: set[Job] = set()  # the jobs that are cancelled or past their time limit
+        self.overdue: list[Job] = []  # the jobs that were in `stopping` when the child was killed
         self.was_responsive = False  # at that time
         child.slot[BEAT] = now_ms()
-        for slot in slots:  # the previous child may have left abandoned ones
+        for slot in slots:  # the previous child may have left serial numbers in abandoned slots
             slot[RUNNING] = 0
 
     def blocked_seconds(self) -> float:
@@ -73,7 +74,7 @@ class SharedChild:
             self.state = State.RETIRING
 
     def in_state(self, sign: int) -> list[Place]:
-        """Returns the jobs that run for 1, those that have succeeded for -1, and the others for 0."""
+        """Returns the jobs that are running if `sign` is 1, have succeeded if it is -1, or have not started if 0."""
         return [place for place in self.places.values() if self.slots[place.slot][RUNNING] == sign * place.job._serial]
 
     def add(self, job: Job) -> Place:
@@ -128,7 +129,7 @@ class SharingSupervisor(Supervisor):
             return None
         if (spare := len(shared.places) + 1 - shared.threads) > 0:
             fits = spare <= self._ahead and spare * self._job_seconds < shared.threads * LIST_SECONDS
-            # A job whose start is confirmed must start at once.
+            # A job that needs a confirmation is never a spare one, because it must start as soon as it is confirmed.
             if not fits or shared.abandoned or self._waiting[0]._message.get("confirm"):
                 return None
         self._running += 1
@@ -164,7 +165,10 @@ class SharingSupervisor(Supervisor):
         self._continue()
 
     def _expire(self, shared: SharedChild, job: Job, now: float, is_held_up: bool, is_shared: bool) -> None:
-        """Deals with a job that is past its limit. A loop that stays blocked still has its child killed."""
+        """Sets the time at which a job that is past its limit is asked to stop, or gives the job its extension.
+
+        The stop time is also set while an extension is pending, so that the child is killed if its loop stays blocked.
+        """
         if is_held_up and is_shared and job._stop_time == math.inf:
             shared.extended.setdefault(job, math.inf)
         end = shared.extended.get(job, 0)
@@ -228,7 +232,7 @@ class SharingSupervisor(Supervisor):
                 shared.child.send((len(shared.places), orders))
 
     def _read(self, shared: SharedChild, seconds: float) -> None:
-        """Handles all messages that have arrived, so that the slots which they free are filled with one list."""
+        """Handles all messages that have arrived, so that one list of jobs can refill all the slots that they free."""
         for _ in shared.slots:
             if not (message := shared.child.receive(seconds)):
                 return
@@ -236,7 +240,11 @@ class SharingSupervisor(Supervisor):
             seconds = 0
 
     def _handle(self, shared: SharedChild, message: Any) -> None:
-        """A job that has succeeded may have been settled by `_watch`, and its slot may have another one by now."""
+        """Handles one message from the child.
+
+        For "done", each slot is checked again, because `_watch` may already have acknowledged the job that succeeded,
+        and the slot may hold another job.
+        """
         match message:
             case ("done", succeeded, dropped):
                 with self._lock:

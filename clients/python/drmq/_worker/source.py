@@ -17,7 +17,8 @@ class Source(NamedTuple):
     group: str
     attempts: dict[str, int | None]
     limits: dict[str, Limits]
-    attempts_by_task: Mapping[str | None, int] = frozendict()  # None stands for tasks that are loaded on demand
+    # The key None has the attempts of the tasks that are not loaded until their first job arrives.
+    attempts_by_task: Mapping[str | None, int] = frozendict()
     task_attempts: int | None = None  # the fewest that any of their tasks has; None: the jobs are not tasks
     callbacks: Callbacks | None = None  # for on_dead
 

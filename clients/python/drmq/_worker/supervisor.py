@@ -258,7 +258,8 @@ class Supervisor(LeaseHolder):
             grace_seconds = 0.0
             try:
                 problem = self._load(child)
-                if problem and not self._stopping.wait(0.1):  # a stop signal may have ended it
+                # The short wait keeps a child that a stop signal has ended from counting as a failure to load.
+                if problem and not self._stopping.wait(0.1):
                     failures += 1
                     if failures == most:
                         raise Error(f"Cannot load {self._settings[0]}: {problem}")

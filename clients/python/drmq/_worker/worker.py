@@ -109,7 +109,8 @@ class Worker(LeaseHolder):
             self._source = self._find_source()
             self._board = Board.create(self._concurrency)
             self._pid = os.getpid()
-            if self._pid == 1:  # unlike drmq-tasks, it cannot tell orphans from the application's own children
+            if self._pid == 1:
+                # drmq-tasks reaps orphans, but this worker cannot tell them from the application's own children.
                 log.warning("As process 1, this worker keeps a zombie for each program that a job leaves. Use --init")
             self._free_slots = self._board.slots.copy()
             for _ in range(0 if self._is_async else self._concurrency):
