@@ -28,7 +28,9 @@ import { Forwarder } from "./outbox/forwarder.js";
 import { NAME_RULE, type OutboxPool, isQueueName } from "./outbox/outbox.js";
 import { Task } from "./task.js";
 
-const COPY_BYTES_MAX = 2000; // a larger job's arguments are not copied from Job.data, if they need no conversion
+// If a job is larger than this and its arguments need no conversion, the task gets the objects in Job.data instead of a
+// copy. Job.data is decoded again if something reads it later.
+const COPY_BYTES_MAX = 2000;
 const NO_QUEUE =
   'An App needs a queue of its own, as in new App("shop"). ' +
   'To keep the jobs of an App that had none, use new App({ queue: "tasks", idsPerTask: false })';
@@ -289,7 +291,7 @@ export class App {
     const sources = selectSources(service.manifest.sources, queues);
     const ended = new AbortController();
     const log = options.log ?? ((text: string) => console.error(`drmq: ${printable(text)}`));
-    // Otherwise the worker handles signals from this call on.
+    // Without hooks, nothing is awaited here, so that the worker handles signals as soon as work() is called.
     if (service.hooks.onStart.length > 0) await service.hooks.start();
     const onRecovery = declareSchedules(this.#schedules, service.manifest.address, sources, ended.signal, log);
     const forwarding = this.#outbox && new Forwarder(this.#outbox, this.#client, log).run(ended.signal);
@@ -399,7 +401,8 @@ export class App {
           if (this.#after.length > 0) await inOwnScope(() => runAfter(error));
         }
       };
-      // Unless it shares the scope of a hook, a handler can set a store for later jobs.
+      // With hooks, the job gets its own async scope, so that the stores that they set end with it. Without hooks, a
+      // store that the handler sets in an AsyncLocalStorage can remain for later jobs.
       return traced(
         job.task,
         job.queue,

@@ -89,7 +89,10 @@ async function reportWaits(pool: OutboxPool, signal: AbortSignal): Promise<void>
   }
 }
 
-/** Sends each change of the forwarder's access to the database. The worker has its own view of the gateway. */
+/**
+ * Tells the worker whenever the forwarder's problem with the database changes. Problems with the gateway are not sent,
+ * because the worker checks the gateway itself.
+ */
 function tellWorker(forwarder: Forwarder): void {
   let last: string | null | undefined;
   setInterval(() => {

@@ -142,7 +142,8 @@ export class Task<Args extends unknown[], Result> {
       const ids = await traced(this.name, this.queue, undefined, async () =>
         insertRows(connection, outbox, this.queue, messages(), untilFinished),
       );
-      // Unless the job that is found has freed its id, the row is its duplicate, so it need not be readable.
+      // If the row cannot be read, that is an error only if it could become a new job: if it replaces the job that was
+      // found, or that job may have freed its id. Otherwise the row is a duplicate of that job.
       const isWaiting = (id: string) => (state: string) =>
         hasRow(outbox, id).catch((error: unknown) =>
           untilFinished || replace || ["cancelled", "expired"].includes(state) ? Promise.reject(error) : false,

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { App, GatewayError, Queue } from "drmq";
 import { keep, range, tool, until, wait } from "./support.mjs";
 
-// They are text, because the library examines the source of a handler.
+// The handlers are given as source text, because the library examines a handler's source.
 const IDLE = [
   "(job) => (function* () { throw job; })()",
   "async (job) => (async function* () { throw job; })()",

@@ -18,7 +18,7 @@ const values = async (topic: string) => (await tool("drmq-recv", `${topic} -e`))
 const errors = (sends: Promise<unknown>[]) =>
   Promise.all(sends.map((send) => send.then(String, (error: GatewayError) => error.message)));
 
-/** Records the body of each attempt to produce. The first can get the status 503 although it was carried out. */
+/** Records the body of each request to produce. With `losesFirst`, the first is stored but gets the status 503. */
 async function watched(t: TestContext, name: string, losesFirst = false) {
   const bodies: string[] = [];
   const { url } = await proxy(t, (path, request, response) =>
@@ -96,7 +96,7 @@ test("a request that may have stored jobs is not split", async (t) => {
   const { queue, sizes } = await watched(t, "doubt", true);
   const texts = await errors([queue.send(1), queue.send(2, { priority: 9 })]);
   await Promise.all([queue.send(1, { id: "1" }), queue.send(2, { id: "2" })]);
-  await tool("drmqctl", "topics alter doubt --max-message-bytes 1K"); // the queue does not know of it yet
+  await tool("drmqctl", "topics alter doubt --max-message-bytes 1K"); // the Queue object has cached the earlier limit
   texts.push(...(await errors([queue.send(3, { id: "3" }), queue.send("x".repeat(2000), { id: "4" })])));
   for (const text of texts) assert.match(text, /may have been stored/);
   assert.deepEqual(sizes(), [2, 2, 2, 2]);

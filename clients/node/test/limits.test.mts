@@ -115,7 +115,8 @@ test("the attempts of a plain job without an id", () =>
       );
       const { attempts, worker, startedAt, endedAt } = await sent.info();
       assert.ok(attempts === 3 && worker && startedAt && endedAt);
-      const other = await new Queue("plain", { group: "idle" }).job(sent.id).info(); // they are the deciding group's
+      // Another group sees the same attempts, because they come from the group that decides the job's state.
+      const other = await new Queue("plain", { group: "idle" }).job(sent.id).info();
       assert.deepEqual([other.attempts, other.attemptsKnown], [3, true]);
     },
   ));

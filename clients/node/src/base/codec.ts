@@ -28,7 +28,7 @@ const TEMPORAL_TYPES = new Map([
   ["Duration", "Temporal.Duration"],
 ]);
 
-/** Returns undefined for any other value. */
+/** Returns the tagged JSON of a Temporal value, or undefined if the value is not one. */
 function encodeTemporal(value: object): object | undefined {
   const name = temporalClass(value);
   const $type = name && TEMPORAL_TYPES.get(name);
@@ -42,7 +42,10 @@ function decodeTemporal(json: unknown): unknown {
   return Temporal[name as "Instant"].from(text);
 }
 
-/** Whether `decode` would only copy the value of this JSON. An escape could hide a tag. */
+/**
+ * Whether this JSON certainly contains no "$type", so that `decode` would only copy its value. Text with a Unicode
+ * escape does not qualify, because the escape could spell a character of the tag.
+ */
 export const hasNoTags = (text: string) => !text.includes("$type") && !text.includes("\\u00");
 
 export class Codec {

@@ -83,7 +83,10 @@ function leavesOf(error: unknown, depth = 0): unknown[] {
   return isGroup ? errors.flatMap((one) => leavesOf(one, depth + 1)) : [error];
 }
 
-/** An AggregateError counts as its only error, or as one of them if all are PermanentFailure or all are Snooze. */
+/**
+ * Returns the error that decides a job's outcome if `error` is an AggregateError. That is its only error, its first if
+ * all are PermanentFailure, or the longest Snooze if all are Snooze. Any other error is returned unchanged.
+ */
 export function soleError(error: unknown): unknown {
   const leaves = leavesOf(error);
   if (leaves.length === 1 || leaves.every((leaf) => leaf instanceof PermanentFailure)) return leaves[0];

@@ -19,7 +19,8 @@ const IDLE_MS = 30_000;
 const CONNECT_MS = 3000; // if there is another gateway to try
 const PROBE_MS = 3000; // likewise: how often a waiting request checks that the gateway's machine is still there
 const RENEWAL_MS = 60_000; // how long a token file may be late with its next token
-const LACKS = /^(There is no route for |Unknown field ")/; // an old gateway's errors, since no response has its version
+// A gateway that is too old for this library is recognized by these errors, because responses carry no version.
+const LACKS = /^(There is no route for |Unknown field ")/;
 
 /** `url` can be a list with commas, and `ca` is the name of a file. */
 export type Address = { url: string; token?: string; tokenFile?: string; ca?: string };
@@ -34,7 +35,7 @@ export interface Call {
   signal?: AbortSignal;
 }
 
-/** The errors of requests that were repeated, so that an earlier attempt may have taken effect. */
+/** The errors of requests that were retried. An earlier attempt of such a request may have taken effect. */
 export const repeated = new WeakSet<GatewayError>();
 
 /** Returns early if `signal` is aborted. */
@@ -130,7 +131,7 @@ function parseUrl(text: string): URL {
   try {
     if (/^https?:\/\/[^/@]+(\/|$)/.test(text)) return new URL(text);
   } catch {
-    // This error quotes the text, which may have a password.
+    // The error of URL is not passed on, because it quotes the text, which may contain a password.
   }
   throw new TypeError("The URL must look like http://127.0.0.1:8080; pass a login as a token");
 }
@@ -226,9 +227,8 @@ class Endpoint {
     } catch {
       throw new GatewayError(`The response from ${this.#name} has status ${status} and is not JSON`, status);
     }
-    if (status >= 300 && LACKS.test(String(reply.detail)))
-    // a 404 would pass for a missing job
-    {
+    if (status >= 300 && LACKS.test(String(reply.detail))) {
+      // The status becomes 501, because a caller would take a 404 to mean that the job does not exist.
       throw new GatewayError(
         `This library needs DRMQ 0.10.0 or later at ${this.#name}. ` +
           `Upgrade the gateway, or check the URL. ${reply.detail}`,

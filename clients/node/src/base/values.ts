@@ -98,7 +98,8 @@ export function epochMs(name: string, value: Time): number {
   if (!Number.isFinite(ms)) {
     throw new TypeError(`${name} must be a valid Date, a Temporal.Instant or a Temporal.ZonedDateTime, not ${value}`);
   }
-  return Math.max(ms, 1e12); // the gateway would take a much smaller time for one in seconds
+  // The gateway would mistake a much smaller number for a time in seconds, so earlier times are raised to this one.
+  return Math.max(ms, 1e12);
 }
 
 /** A misspelled option would otherwise be ignored. */
@@ -126,7 +127,7 @@ const isLargeInteger = (value: unknown): value is number => Number.isInteger(val
 
 function exactly(this: Record<string, unknown>, key: string, value: unknown): unknown {
   if (typeof value === "bigint") return rawJSON(String(value));
-  // Without an exponent, it would arrive as a BigInt.
+  // The number is written with an exponent, because parseData() would otherwise turn it into a BigInt.
   if (isLargeInteger(value)) return rawJSON(value.toExponential());
   let lost;
   if (typeof value === "number") lost = Number.isFinite(value) ? undefined : String(value);
@@ -157,7 +158,8 @@ function isPlain(value: unknown, depth: number): boolean {
 export const encodeData = (value: unknown): string => encode(value, isPlain(value, 0) ? undefined : exactly);
 
 const LARGE_INTEGER = /(?:^|[:,[\s-])(?:9|\d\d)\d{15}/;
-const SIXTEEN_DIGITS = new RegExp("\\d".repeat(16)); // V8 searches for this pattern much faster
+// A quick test before LARGE_INTEGER. V8 searches for this spelled-out pattern much faster.
+const SIXTEEN_DIGITS = new RegExp("\\d".repeat(16));
 
 /** Like JSON.parse, for the data or the result of a job. An integer that a number cannot hold becomes a BigInt. */
 export function parseData(text: string): unknown {
@@ -170,7 +172,7 @@ export function parseData(text: string): unknown {
 /** Returns the string that an object such as a Date or an ObjectId gives for itself. */
 export function ownText(value: object): string | undefined {
   const { toJSON, toString } = value as Record<string, unknown>;
-  // Different ones can have the same toString().
+  // Arrays and typed arrays are excluded, because different ones can have the same toString().
   if (Array.isArray(value) || ArrayBuffer.isView(value)) return undefined;
   const method = typeof toJSON === "function" ? toJSON : toString;
   const text: unknown = typeof method === "function" ? method.call(value) : undefined;
@@ -186,8 +188,8 @@ export function asText(value: unknown): string | undefined {
 }
 
 /**
- * Rejects a value whose content JSON omits, such as a Map or a Promise. All such jobs would have the same id
- * or key.
+ * Returns the value as the text of an id or a key. It rejects a value whose content JSON omits, such as a Map or a
+ * Promise, because all such jobs would get the same id or key.
  */
 export function asId(value: unknown, role = "an id"): string | undefined {
   const text = asText(value);

@@ -67,7 +67,7 @@ export async function prepareBatch(
 ): Promise<string> {
   const texts = messages.map((message) => encode(message));
   const parts = [];
-  // The gateway would declare no group.
+  // The topic is created here, because the gateway would create it without declaring the group.
   if (client.declaredGroup(topic) !== undefined) await client.createNow(topic, client.timeout);
   for (let jobs; (jobs = takeBatch(texts, REQUEST_BYTES, String)).length > 0;) {
     if (parts.length === 0 && texts.length === 0) return encode({ ...batch, jobs: messages });

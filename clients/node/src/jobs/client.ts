@@ -28,7 +28,7 @@ import type { Sent } from "./results.js";
 import { type Headers, traceHeaders } from "./trace.js";
 
 export const SOCKETS_MAX = 128;
-const LOOKUP_MS = 3000; // for a queue's size limit
+const LOOKUP_MS = 3000; // the timeout of the request for a queue's size limit
 const LOOPBACK = /^https?:\/\/(127\.[\d.]+|localhost|\[::1\])([:/]|$)/;
 /** The gateways that drmq/testing is running for this process. */
 export const testUrls = new Set<string | undefined>();
@@ -43,7 +43,7 @@ export const capturing: {
 } = {};
 /** The codec and the runner of each task that was sent during a capture, by `taskKey`. */
 export const capturedTasks = new Map<string, { codec: Codec; performer?: Performer }>();
-/** Apps with different queues can have tasks of the same name. */
+/** The key includes the queue, because Apps with different queues can have tasks of the same name. */
 export const taskKey = (queue: string, task: string | undefined) => JSON.stringify([queue, task]);
 type Runner = (
   client: Client,
@@ -137,7 +137,10 @@ const connect = (address: Address) => ({
 type Kind = { hasIds: boolean } & Pick<SendOptions, "untilFinished" | "replace">;
 export const topicPath = (topic: string) => `/topics/${encodeURIComponent(topic)}`;
 
-/** Returns an error that describes the whole call. The gateway counts only the `posted` jobs of the failed request. */
+/**
+ * Returns a copy of one request's error whose counts and results cover all `total` jobs of the call. The gateway
+ * describes only the `posted` jobs of the failed request. `earlier` has the results of those before it.
+ */
 function withCount(
   error: GatewayError,
   earlier: object[],
@@ -175,7 +178,10 @@ export class Client {
   longPolls = 0;
   /** The queues for which this process has workers, so that it knows their group. */
   readonly served = new Set<string>();
-  /** The queues that are known to get tasks. A new one without a declared group gets a guessed one. */
+  /**
+   * The queues that are known to get tasks. If such a queue is created without a declared group, it keeps its jobs for
+   * the default group ("guessed group" in drmq(7)).
+   */
   readonly taskQueues = new Set<string>();
   readonly #joiner = new Joiner();
   readonly #resultGroup?: string;
@@ -222,7 +228,10 @@ export class Client {
     return this.connection.address.url === other.connection.address.url;
   }
 
-  /** The cluster of `parent` stores a chained job or a callback, which therefore cannot reach another. */
+  /**
+   * Throws if this client uses another cluster than `parent`. A chained job or a callback cannot go there, because the
+   * cluster of `parent` stores it.
+   */
   checkFollows(parent: Client, topic: string): void {
     if (this.hasClusterOf(parent)) return;
     throw new DrmqError(
@@ -344,8 +353,9 @@ export class Client {
       forgetLargestJob: () => this.connection.sizeLimits.clear(),
       post: (messages) => this.#post(topic, messages, { hasIds, untilFinished, replace }),
     });
-    // The brokers reject a job with untilFinished and expires, so it is sent alone. A compacted queue rejects jobs
-    // without a key, and those with a delay or an expiry. At limits.delayed, a delayed job would stop the others too.
+    // Only sends with the same `name` share a request, so that a job which the brokers reject does not fail other
+    // kinds. They always reject untilFinished together with expires, so such a job is sent alone. A compacted queue
+    // rejects a job without a key, with a delay or with an expiry. A delayed job is rejected at limits.delayed.
     const isDelayed = (message.delay_ms ?? message.deliver_at_ms) !== undefined;
     const kind = !untilFinished ? `${hasIds} ${!replace}` : expires === undefined ? "untilFinished" : randomUUID();
     const name = `${kind} ${message.key === undefined} ${isDelayed} ${expires === undefined} ${topic}`;
@@ -356,7 +366,8 @@ export class Client {
   async #post(topic: string, messages: string[], { hasIds, untilFinished, replace }: Kind): Promise<Position[]> {
     const path = `${topicPath(topic)}/produce${untilFinished ? "?dedup_until=finished" : ""}`;
     const body = `[${messages.join()}]`;
-    // Ordinary ids make a request safe to repeat, with a key of the send. Any other request needs an idempotency key.
+    // If the jobs have plain ids, those make the request safe to repeat, and Drmq-Send-Key only tells a repetition from
+    // a new send. Any other request needs an idempotency key.
     const key = { [hasIds && !untilFinished && !replace ? "Drmq-Send-Key" : "Idempotency-Key"]: randomUUID() };
     const post = (more?: Record<string, string>) =>
       this.request<{ results: Position[] }>({ method: "POST", path, body, headers: { ...key, ...more } });
@@ -409,7 +420,7 @@ export class Client {
     });
   }
 
-  /** The group that a new topic declares. A sender does not declare its default group. */
+  /** The group to declare for a new topic. A process without a worker for it declares only an explicit group. */
   declaredGroup(topic: string): string | undefined {
     return this.served.has(topic) ? this.group : this.#resultGroup;
   }
@@ -432,7 +443,7 @@ export class Client {
         ms,
       );
     const group = this.declaredGroup(topic);
-    // The user may have no right on the group.
+    // If the user has no right on the group, the topic is created without one.
     const creation =
       group === undefined ? post() : post(group).catch((error: unknown) => ignoring(401, 403)(error) ?? post());
     await creation.catch((error: GatewayError) => {

@@ -9,7 +9,10 @@ import { types } from "node:util";
 import { PermanentFailure } from "../base/errors.js";
 
 type AnyHandler = (...args: never[]) => unknown;
-/** It applies if the handler gets at most `count` arguments. Unless it is certain, a returned promise disproves it. */
+/**
+ * A reason why a handler would return before its work is done. It applies if the handler is called with at most `count`
+ * arguments. If `isCertain` is false, it does not apply to a call that returns a promise.
+ */
 type Flaw = { text: string; count: number; isCertain: boolean };
 
 const GENERATOR = "The handler is a generator function, whose body would never run. Use a plain or an async function";
@@ -80,7 +83,7 @@ export function checkHandler(handler: AnyHandler, count: number): void {
   if (flaw?.isCertain && count <= flaw.count) throw new TypeError(flaw.text);
 }
 
-/** A wrapper, such as a decorator, hides that a function is a generator. */
+/** Throws if the handler has returned a generator. flawOf() misses a generator function that is inside a wrapper. */
 function unlessGenerator(value: unknown): unknown {
   if (typeof value !== "object" || !types.isGeneratorObject(value)) return value;
   throw new PermanentFailure(

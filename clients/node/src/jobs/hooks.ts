@@ -8,7 +8,7 @@ import type { TaskJob } from "./job.js";
 /** It must call `run` once, which runs the later hooks and the handler. */
 export type AroundJob = (job: TaskJob, run: () => Promise<unknown>) => unknown;
 
-/** Without this, a store that a hook sets with enterWith() would stay for later jobs. */
+/** Runs `run` in a new async scope, so that a store that a hook sets with enterWith() does not reach later jobs. */
 export const inOwnScope = <T>(run: () => T): T => new AsyncResource("drmq.job").runInAsyncScope(run);
 
 /** Returns the handler's result. A hook can replace the handler's error, but cannot suppress it. */

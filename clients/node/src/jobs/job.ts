@@ -91,13 +91,13 @@ export interface Message {
   partition: number;
   offset: number;
   id?: string;
-  /** The jobs of a capture lack it, and have no history. */
+  /** Absent for the jobs of a capture, which have no history. */
   due_at?: number;
   key?: string | null;
   value?: string | null;
   headers: Record<string, unknown>;
   delivery: number;
-  /** A task that a test calls lacks it, and never runs out of attempts. */
+  /** Absent if a test calls the task directly. Such a job never runs out of attempts. */
   attempt?: number;
   snoozes?: number;
   crashed?: boolean;
@@ -108,18 +108,21 @@ export interface Message {
   lease: string;
 }
 
-/** The strings are JSON, unless they are described. Jobs with the same route and fields share a request. */
+/**
+ * How an attempt is reported. `fields`, `result` and `followUps` are JSON text. Jobs with the same route and fields
+ * share a request.
+ */
 export type Outcome = {
   route: "ack" | "nack" | "release";
   fields?: string;
-  /** Of a nack, as plain text. */
+  /** The reason of a nack, as plain text. */
   reason?: string;
   result?: string;
   followUps?: string;
   log?: string;
   isDeclined?: boolean;
   isSnoozed?: boolean;
-  /** It is rejected because its task has no attempt left. */
+  /** The job is dead-lettered because its task has no attempt left. */
   isExhausted?: boolean;
   /** A stop signal has reached the job's programs or its process. */
   isExcusable?: boolean;
@@ -229,7 +232,7 @@ export class RunningJob implements Job<unknown> {
     return (this.#headers ??= Object.fromEntries(
       Object.entries(this.message.headers).flatMap(([name, value]) => {
         const last: unknown = Array.isArray(value) ? value.at(-1) : value;
-        // A handler may pass its headers on.
+        // The parent header is hidden, because a handler that copies its headers to another job would copy it too.
         return typeof last === "string" && name !== PARENT_HEADER ? [[name, last]] : [];
       }),
     ));
@@ -293,7 +296,7 @@ export class RunningJob implements Job<unknown> {
     return (this.#followUps ??= { jobs: [], batches: [] });
   }
 
-  /** Whether this job would hold a place that the jobs of that queue need, if it waited for them. */
+  /** Whether this job's own worker serves that queue, so that a wait for one of its jobs could deadlock the worker. */
   wouldBlock(client: Client, topic: string): boolean {
     const isSameGroup = client.group === this.#client.group && client.hasClusterOf(this.#client);
     return !this.#hasEnded && isSameGroup && this.workerQueues.includes(topic);
@@ -308,7 +311,7 @@ export class RunningJob implements Job<unknown> {
     return this;
   }
 
-  /** A task has taken `data` for its arguments, so it is decoded again if it is needed. */
+  /** Called when a task gets the objects in `data` as its arguments. `data` is decoded again if it is read later. */
   forgetData(): void {
     const set = (value: unknown) => Object.defineProperty(this, "data", { value, writable: true }).data;
     Object.defineProperty(this, "data", { get: () => set(parseData(this.message.value ?? "")), set });
@@ -344,7 +347,10 @@ export class RunningJob implements Job<unknown> {
     }
   }
 
-  /** The work is done, so a result that cannot be stored is no failure. Its reason is stored instead. */
+  /**
+   * Encodes the result if the sender has asked for it. If it cannot be stored, the reason is stored instead. The job
+   * does not fail then, because its work is done.
+   */
   #keep(returned: unknown, convert: (value: unknown) => unknown): Pick<Outcome, "result" | "log"> | undefined {
     const keep = KEEP_HEADER in this.message.headers ? this.headers[KEEP_HEADER] : "";
     if (!/^[1-9]\d{0,18}$/.test(keep)) return undefined;
@@ -358,7 +364,7 @@ export class RunningJob implements Job<unknown> {
     }
     if (problem) value = encode({ $type: UNSTORED, value: problem.slice(0, 1000) });
     const result = encode({ value, keep_ms: Math.min(Number(keep), KEEP_MS_MAX) });
-    // A batch stores the result of each job, also if nobody reads it.
+    // Nothing is logged for a job of a batch, because a batch stores every result, even if nobody reads it.
     const isLogged = problem && !(BATCH_HEADER in this.headers);
     return isLogged ? { result, log: `has succeeded, but has no result: ${problem}` } : { result };
   }

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// Joins the single sends of one turn of the event loop in one request. joining.py has the same rules for Python.
+// Combines the single sends of one iteration of the event loop into one request. joining.py does the same for Python.
 //
-// A request is repeated unchanged under its key. One job must not fail the others, so a rejected request is halved, but
-// only if it is known to have stored nothing. The brokers can reject a request after storing a part of it, so a job that
-// may exceed the queue's size limit is sent alone.
+// A request is retried unchanged, with the same idempotency key. If a request is rejected and is known to have stored
+// nothing, each half of it is sent again, so that one invalid job does not fail the others. A job that may exceed the
+// queue's size limit is sent alone, because the brokers could reject its request after storing some of the other jobs.
 import timers from "node:timers";
 import { GatewayError } from "../base/errors.js";
 import { REQUEST_BYTES, repeated } from "../base/gateway.js";
 import { takeBatch } from "../base/values.js";
 
-const RECORD_BYTES = 200; // the most that a stored job has beyond its message
-const REJECTIONS = [400, 413]; // the statuses that one job can cause
+const RECORD_BYTES = 200; // the maximum number of bytes by which a stored job exceeds its message
+const REJECTIONS = [400, 413]; // the statuses with which one invalid job can fail a whole request
 const { setImmediate } = timers; // a test may replace the timers later
 
 export type Position = { partition: number; offset: number; duplicate?: true; replaced_other_task?: true };

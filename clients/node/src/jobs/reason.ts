@@ -6,7 +6,8 @@ const ERRORS_MAX = 6;
 const MORE = "\n  ...";
 const FRAME = /^\s+at /;
 const size = (text: string) => Buffer.byteLength(text);
-// The library's directory. A bundle has none, and has the application's frames in the same file.
+// The library's directory, by which its stack frames are recognized. It is undefined in a bundle, where the library and
+// the application share one file.
 const OWN = /((?:file:\/\/)?\/[^(]*\/)jobs\/reason\.js:/.exec(new Error().stack ?? "")?.[1];
 
 /** Keeps both ends, because a long message often ends with its point. */
@@ -34,7 +35,7 @@ function related(error: unknown): [label: string, error: unknown][] {
     found.set(next[1], next[0]);
     if (!types.isNativeError(next[1])) continue;
     const { cause, errors } = next[1] as AggregateError;
-    // Its name also identifies the class that a compiler emits for `using`.
+    // The name is tested instead of the class, because a compiler can emit its own SuppressedError for `using`.
     if (next[1].name === "SuppressedError") {
       const { error, suppressed } = next[1] as Error & Record<"error" | "suppressed", unknown>;
       pending.push(["While cleaning up: ", error], ["Including: ", suppressed]);
@@ -66,7 +67,7 @@ export function describe(error: unknown, limit: number): string {
   const errors = related(error);
   const extra = errors.length - ERRORS_MAX;
   if (extra > 0) errors.splice(ERRORS_MAX - 1, extra);
-  // The last one is the root cause.
+  // The errors are dropped before the last one, which is kept because it is the root cause.
   if (extra > 0) errors[ERRORS_MAX - 1][0] = `(${extra} more)\n${errors[ERRORS_MAX - 1][0]}`;
   const parts = errors.map(([label, one]) => ({ head: label + headline(one), frames: framesOf(one) }));
   const ranked = parts.flatMap(({ frames }) =>

@@ -10,18 +10,19 @@ const POLLS_MAX = 16; // for one queue
 // A small request is cheaper to repeat, so jobs are spread over the free requests, within these bounds.
 const SHARE_MIN = 100;
 const JOBS_MAX = 1000;
-// If no request has returned in this time, one is ended early, so that it can take the jobs that have none.
+// If all requests stay busy for this long, the smallest is ended early, so that it can be repeated with the jobs that
+// are in no request yet.
 const PATIENCE_MS = 10;
-const RECHECK_MS = 60_000; // how long a gateway is taken to lack the route
+const RECHECK_MS = 60_000; // if a gateway lacks the route for several results, it is tried again after this time
 const TIMER_MS_MAX = 2 ** 31 - 1;
 const { setImmediate } = timers; // a test may replace the timers later
 
 type Ended = { job: string; state?: string };
-/** `place` is the set that has it. */
+/** `place` is the set that contains the waiter: #next, #queued, or the waiters of a request. */
 type Waiter = { position: string; place: Set<Waiter>; end(reply?: Ended): void };
 
 export class ResultWaits {
-  /** Jobs mostly end in order, so those that were beside one that has ended go first. */
+  /** The waiters whose last request reported another job's end. They go first, because jobs mostly end in order. */
   readonly #next = new Set<Waiter>();
   readonly #queued = new Set<Waiter>();
   readonly #polls = new Map<Set<Waiter>, AbortController>();
@@ -38,15 +39,17 @@ export class ResultWaits {
   }
 
   /**
-   * Returns the gateway's report on a job that has ended. It returns nothing after `ms`, after an abort and after any
-   * error. The caller then asks about its job alone, and so gets an error of its own.
+   * Waits for the job to end, and returns the gateway's report on it. It returns undefined after `ms`, after an abort
+   * and after any error. The caller then sends a request for its job alone, so that any error that it throws concerns
+   * that job.
    */
   until(position: string, ms: number, signal?: AbortSignal): Promise<object | undefined> {
     const { promise, resolve } = Promise.withResolvers<object | undefined>();
     if (signal?.aborted || performance.now() < this.#lacksRouteUntil) return Promise.resolve(undefined);
     const leave = () => {
       waiter.end();
-      if (waiter.place.size === 0) this.#polls.get(waiter.place)?.abort(); // it would keep the process alive
+      // A request without waiters is aborted, because it would keep the process alive.
+      if (waiter.place.size === 0) this.#polls.get(waiter.place)?.abort();
     };
     const timer = ms < Infinity ? setTimeout(leave, Math.min(ms, TIMER_MS_MAX)) : undefined;
     const waiter: Waiter = {

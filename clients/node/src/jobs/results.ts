@@ -29,7 +29,8 @@ import { type Client, SOCKETS_MAX, capturing, topicPath } from "./client.js";
 import { runningJobs } from "./job.js";
 import { ResultWaits } from "./result-waits.js";
 
-// Of waits that cannot share a request, as those for batches. Further ones poll, so that connections stay free.
+// The maximum number of long polls for waits that cannot share a request, such as those for batches. Further waits use
+// short polls, so that some connections stay free for other requests.
 const LONG_POLLS_MAX = SOCKETS_MAX / 2;
 const OUTBOX_POLL_MS = 50;
 
@@ -199,7 +200,7 @@ export async function awaitEnd<T extends { state: string }>(
     });
     if (!reply) continue;
     if (!["pending", "sending", "running"].includes(reply.state)) return reply;
-    // A retry would send the subtasks again.
+    // The failure is permanent, because a retry of the waiting job would send the awaited jobs again.
     if (wouldBlock) {
       throw new PermanentFailure(
         `A job cannot wait for ${name[0].toLowerCase()}${name.slice(1)}, because its own worker serves that queue. ` +
@@ -283,12 +284,15 @@ function unlessNotFound(error: unknown): undefined {
   if (!(error instanceof JobNotFound)) throw error;
 }
 
-/** The user may only be allowed to send. */
+/** Ignores the error of a look-up if there is no such job, or if the user lacks the right to read jobs. */
 function unlessUnknown(error: unknown): undefined {
   if (!(error instanceof GatewayError && error.status === 403)) unlessNotFound(error);
 }
 
-/** Only the history knows the task and the attempts of a finished job that has no id. The user may not read it. */
+/**
+ * Completes `info` from the job's last run, because only the history has the task and the attempts of a finished job
+ * without an id. If the user may not read the history, `info` is returned unchanged.
+ */
 async function withLastRun(
   client: Client,
   topic: string,
@@ -354,13 +358,14 @@ export async function cancelJobs(client: Client, topic: string, jobs: string[]):
 type OutboxRow = { isWaiting?: (foundState: string) => Promise<boolean> };
 /**
  * `replaces` is the id of a job that was sent with `replace`. `formerId` is the id under which the job is stored if it
- * was sent without `idsPerTask`. `rivalId` is the id that the caller may have meant by a position.
+ * was sent without `idsPerTask`. If the caller passed a text such as "0:5", it is taken as a position, and `rivalId` is
+ * the same text as a job's id, so that an ambiguity can be reported.
  */
 export type Sent = { id: string; duplicate?: boolean; replaces?: string; formerId?: string; rivalId?: string };
 
 /**
- * With `task`, it neither describes nor cancels the job of another task. With `row`, the job may not exist
- * yet.
+ * Returns the handle of a sent job. With `task`, the handle neither describes nor cancels the job of another task. With
+ * `row`, the job was written to the outbox, and may not be in its queue yet.
  */
 export function sentJob<Result>(
   client: Client,

@@ -30,7 +30,10 @@ export type Schedules = { app?: string; group?: string; wanted: Wanted[] };
 const APP_NAME_RULE = "The name of an App must be 1 to 64 letters, digits, dashes or underscores";
 const isAppName = (name: unknown) => typeof name === "string" && /^[\w-]{1,64}$/.test(name);
 
-/** If the App's queue cannot serve as its name, it has none. That is an error only if a task has a schedule. */
+/**
+ * The App's name defaults to that of its queue. If that is not a valid name for an App, the App has no name, which is
+ * an error only if a task has a schedule.
+ */
 export function newSchedules(name: string | undefined, queue: string, group: string | undefined): Schedules {
   if (name !== undefined && !isAppName(name)) throw new TypeError(`${APP_NAME_RULE}, not ${encode(name)}`);
   return { app: name ?? (isAppName(queue) ? queue : undefined), group, wanted: [] };
@@ -68,7 +71,10 @@ export function addSchedule({ app, wanted }: Schedules, task: string, queue: str
 const copyOf = (app: string | undefined, { name, queue }: Wanted) =>
   `${app}.moving-${createHash("sha256").update(`${name}/${queue}`).digest("hex").slice(0, 8)}`;
 
-/** Whether the job is from a marked schedule that this code does not have. That includes those of other Apps. */
+/**
+ * Whether the job comes from a schedule that an App has declared, and that this code does not have. That includes the
+ * schedules of other Apps.
+ */
 export function lacksSchedule({ app, wanted }: Schedules, { message: { headers } }: RunningJob): boolean {
   const { [SCHEDULE_HEADER]: name, [APP_HEADER]: owner } = headers;
   if (typeof name !== "string" || typeof owner !== "string" || !owner || !name.startsWith(`${owner}.`)) return false;
@@ -76,8 +82,8 @@ export function lacksSchedule({ app, wanted }: Schedules, { message: { headers }
 }
 
 /**
- * Declines such a job, because another App or newer code may have its schedule. If the cluster no longer has the App's
- * own schedule either, no worker would ever run the job, so it is cancelled.
+ * Declines a job for which lacksSchedule() is true, because another App or newer code may have the schedule. But if
+ * this App's schedule is gone from the cluster too, the job is cancelled, because no worker would ever run it.
  */
 export async function declineScheduled({ app }: Schedules, client: Client, job: RunningJob): Promise<Outcome> {
   const name = job.headers[SCHEDULE_HEADER];
@@ -106,7 +112,10 @@ export async function declineScheduled({ app }: Schedules, client: Client, job: 
   return outcome;
 }
 
-/** Removes a schedule with its declined job. A running job may finish, and workers cancel any others. */
+/**
+ * Removes a schedule, and cancels its job if workers have declined that. A running job of the schedule may finish.
+ * Workers cancel its other jobs when they receive them.
+ */
 async function remove(client: Client, { name, topic, last_state, unfinished_job }: Stored): Promise<void> {
   await client.unschedule(topic, name);
   if (last_state === "declined" && unfinished_job) await cancelJobs(client, topic, [unfinished_job]);
@@ -189,7 +198,10 @@ export function declareSchedules(
   return checkSoon;
 }
 
-/** Returns those that failed. Workers never prune, because they may be older than a schedule. */
+/**
+ * Declares the schedules in the code, and with `prunes` removes the App's other ones. Returns the schedules for which
+ * that failed. Workers never prune, because a schedule may come from newer code than theirs.
+ */
 export async function reconcile(
   { app, wanted }: Schedules,
   client: Client,
@@ -242,9 +254,9 @@ export async function reconcile(
     const { name } = row;
     if (!prunes) log(`Schedule ${name} is no longer in the code. To remove it, ${PRUNE}`);
     else if (!isDeclared) {
+      // Its task may have been renamed, and the schedule under the new name may be one of those that failed.
       log(`Schedule ${name} is kept until all others can be declared`);
-    } // its task may have been renamed
-    else await remove(client, row).then(() => log(`Removed schedule ${name}`), complain("remove", name));
+    } else await remove(client, row).then(() => log(`Removed schedule ${name}`), complain("remove", name));
   }
   return failed;
 }

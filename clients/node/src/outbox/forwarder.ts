@@ -18,7 +18,7 @@ export const LATE_MS = 60_000; // older rows are a backlog
 const CLAIM_ROWS = 1000;
 const CLAIM_QUEUES = 50;
 const DEFER_MS = 250; // for rule 5
-const KEYED_ROWS = 200; // in one request, so that proxies accept the header with their keys
+const KEYED_ROWS = 200; // the most rows in a request with Drmq-Row-Keys, because proxies limit the size of a header
 const DENIED_MS = 10_000;
 const POLL_MS = 80;
 const OLD_POLL_MS = 500; // the earlier schema has a trigger, and no index
@@ -60,7 +60,10 @@ const keyOf = (row: Row) =>
     .slice(0, 16);
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** A row's key lets it replace a job, or take the id of a cancelled one, but only once. */
+/**
+ * Whether the row is sent with a key, by which the brokers recognize it if it is sent again. The row then cannot
+ * replace a job, or take the id of a cancelled job, a second time.
+ */
 const needsKey = (row: Row) => row.replaces || (row.hasChosenId && !row.untilFinished);
 
 function taskOf(data: string): string | undefined {
@@ -187,11 +190,13 @@ export class Forwarder {
         notices.clear();
         if ((await this.#step(database, named)) || named.length > 0) named = [];
         else if (database.isCurrent) {
-          // A sender skips the notifications that closely follow its last one.
+          // Soon after a notification, the wait is only WAKE_MS, because senders skip their notifications for that
+          // long.
           await wait(Math.max(performance.now() < woken + WAKE_MS ? WAKE_MS : POLL_MS, tracker.restMs));
           named = [...notices].filter((name) => isQueueName(name) && election.serves(name));
           if (named.length > 0) woken = performance.now();
-          // The senders of a blocked queue must not cause more polls.
+          // If only queues that this forwarder does not serve were notified, it rests, so that their senders cannot
+          // raise the rate of polls.
           else if ([...notices].some(Boolean)) await rest(POLL_MS);
         } else {
           if (this.#pauses.size > 0) await rest(POLL_MS); // the trigger also notifies of their rows
@@ -400,7 +405,7 @@ export class Forwarder {
         created_ms, sent_ms, due_ms FROM claimed ORDER BY seq`,
       BY_INDEX,
     );
-    // The claim is also the poll.
+    // With the earlier schema, no separate query polls for rows, so the claim's duration counts as that of a poll.
     if (!database.isCurrent && !this.#tracker.isUsed) this.#tracker.notePoll(this.#elapsed);
     if (rows.length > 0) this.#tracker.noteRow(rows.at(-1)?.seq);
     return rows.map((columns) => this.#parse(columns));
@@ -460,7 +465,8 @@ export class Forwarder {
   async #register(database: Database): Promise<void> {
     if (database.isCurrent && performance.now() >= (this.#nextTimes.get("sender") ?? 0)) {
       const reply = await this.#postReport({}).catch((error: GatewayError) => {
-        if ((error.retriable || error.status === 501) && !this.#sender) throw error; // otherwise the user cannot send
+        // Any other error means that this user may not send, which the send itself then reports.
+        if ((error.retriable || error.status === 501) && !this.#sender) throw error;
       });
       if (reply) {
         this.#sender = reply.sender;
@@ -471,8 +477,8 @@ export class Forwarder {
   }
 
   /**
-   * Records this forwarder's user before it sends. Returns it and the others. Even a new row may have been sent, if a
-   * backup has brought it back.
+   * Records this forwarder's user, and returns it with the users of the other forwarders. Their ids are needed even for
+   * a row that looks new, because a restored backup can bring back a row that one of them has sent.
    */
   async #shareIds(database: Database, rows: Row[]): Promise<string[]> {
     await this.#register(database);
@@ -487,9 +493,10 @@ export class Forwarder {
     const begin = performance.now();
     const batches: Row[][] = [];
     const { taskQueues } = this.client;
-    if (!taskQueues.has(name) && taskOf(rows[0].data)) taskQueues.add(name); // the task may belong to another App
+    // The row itself shows that the queue gets tasks. This App may not know that, if the task is another App's.
+    if (!taskQueues.has(name) && taskOf(rows[0].data)) taskQueues.add(name);
     try {
-      // The topic may have been deleted.
+      // After a failed attempt, the topic is created again if necessary, because it may have been deleted.
       if (!this.#created.has(name) || rows.some((row) => row.sentMs)) await this.#create(name);
       if (!rows.some((row) => row.sentMs)) this.#restored.delete(name);
       const senders = await this.#shareIds(database, rows);
@@ -567,7 +574,7 @@ export class Forwarder {
     const [{ replaces, queue }] = rows;
     const again = new Map<string, Row>();
     const restored = this.#restored.get(queue) ?? new Set<string>();
-    // The job of another sender must not make these duplicates.
+    // Rows that replace jobs omit Drmq-Other-Senders, so that another sender's job does not make them duplicates.
     if (replaces) headers = { "Idempotency-Key": randomUUID() };
     if (rows.some(needsKey)) headers = { ...headers, "Drmq-Row-Keys": rows.map(keyOf).join("") };
     try {

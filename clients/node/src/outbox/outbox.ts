@@ -11,7 +11,8 @@ import { type Connection, type Transaction, hasCommitted, sessionOf } from "./tr
 
 const ID_BYTES_MAX = 255;
 const READ_MS = 5000;
-// Only a row that replaces a job needs it, because forwarders of version 1 could lose or reorder those.
+// Only a row that replaces a job is written with this version, because forwarders of version 1 could lose or reorder
+// such rows.
 export const VERSION = 2;
 export const JOB_BYTES_MAX = 8 << 20; // of a row's data and options
 export const WAKE_MS = 10; // the least time between two notifications of a process
@@ -55,8 +56,8 @@ async function queryPool(pool: OutboxPool, text: string, values?: unknown[]): Re
 }
 
 /**
- * Whether the row has committed and still waits. The sender may lack the right to read it, or hold all clients of the
- * pool.
+ * Whether the row has committed and is still in the outbox. It throws if the sender lacks the right to read the table,
+ * or if the pool has no free client in time, as when the sender itself holds them all.
  */
 export async function hasRow(pool: OutboxPool, id: string): Promise<boolean> {
   if (capturing.recordRows) return false;
@@ -77,8 +78,8 @@ let nextWake = 0;
 const warned = new WeakSet<OutboxPool>();
 
 /**
- * Notifies the forwarder when the client's transaction has ended. In the transaction, NOTIFY would make all commits
- * take turns.
+ * Notifies the forwarder after the client's transaction has ended. A NOTIFY inside the transaction would make
+ * PostgreSQL serialize the commits of all senders.
  */
 function wakeAfter(wire: EventEmitter | undefined, pool: OutboxPool, queue: string): void {
   if (!wire?.on || watched.has(wire)) return;
@@ -127,7 +128,7 @@ export async function insertRows(
   }
   const session = sessionOf(connection);
   wakeAfter(session.wire, pool, queue);
-  // A role may have INSERT on only the other columns.
+  // `version` is named only if it is needed, because a role may have the INSERT privilege only on the other columns.
   const [column, version] = messages[0]?.replace ? ["version, ", `${VERSION}, `] : ["", ""];
   await session.execute(
     `INSERT INTO drmq_outbox (${column}queue, id, data, options) SELECT ${version}$1::text, * FROM unnest($2::text::text[], $3::text::text[], $4::text::json[])`,

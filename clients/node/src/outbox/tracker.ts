@@ -7,7 +7,7 @@ const FIRST = 1n - 2n ** 63n;
 const END = 2n ** 63n - 1n;
 const EVERYTHING = `{[${FIRST},${END})}`;
 const CHECK_MS = 2000;
-// Both together start the tracker.
+// The tracker is turned on if the table has this many dead rows and its polls take at least this long.
 const DEAD_ROWS_MIN = 2000;
 const SLOW_POLL_MS = 1;
 const GAPS_MAX = 500;
@@ -103,7 +103,7 @@ export class Tracker {
 
   async #readUnseen(): Promise<void> {
     const bounds = this.#unseen.split(",");
-    // Joins the oldest gaps, because reading a row again does no harm.
+    // Above GAPS_MAX gaps, the oldest are merged. The rows between them are then read again, which does no harm.
     bounds.splice(1, Math.max(0, bounds.length - 2 * GAPS_MAX));
     const unseen = `'${bounds.join()}'::int8multirange`;
     const left = `${unseen} - coalesce(range_agg(int8range(seq, seq + 1)), '{}') - '{(,${this.#settled}]}'`;

@@ -57,7 +57,10 @@ export interface Session {
   execute(sql: string, values: string[]): Promise<unknown>;
   /** The protocol connection of pg, if the library exposes it. */
   wire?: EventEmitter;
-  /** It also runs statements outside a transaction. The other sessions reject them once their transaction has ended. */
+  /**
+   * Whether the session can also run statements outside a transaction, where they commit at once. Other sessions reject
+   * a statement once their transaction has ended.
+   */
   canAutocommit?: boolean;
 }
 
@@ -83,8 +86,8 @@ async function isAborted(execute: Session["execute"]): Promise<boolean> {
 }
 
 /**
- * Whether the insert that the session has just run was outside a transaction. In one, it would have caused an id to be
- * assigned.
+ * Whether the insert that the session has just run was outside a transaction, and so has committed. Inside one, the
+ * insert would have made PostgreSQL assign a transaction id.
  */
 export async function hasCommitted({ execute, wire, canAutocommit }: Session): Promise<boolean> {
   if (!canAutocommit) return false;
@@ -93,8 +96,8 @@ export async function hasCommitted({ execute, wire, canAutocommit }: Session): P
     const result = Object(await execute("SELECT 1 AS committed WHERE pg_current_xact_id_if_assigned() IS NULL", []));
     return result.affectedRows > 0 || [result.rows ?? result].flat(2).some((row) => row?.committed);
   } catch (error) {
-    // If this has aborted a transaction, its COMMIT would roll back without an error. Otherwise the row is stored, so
-    // the send must not fail.
+    // If the failed query has aborted a transaction, the send must fail, because the caller's COMMIT would roll back
+    // without an error. Otherwise the row is stored, so the send must succeed.
     if (await isAborted(execute)) throw error;
     return true;
   }
@@ -112,7 +115,8 @@ export function sessionOf(connection: Connection | Transaction): Session {
   const has = (method: keyof Handle) => typeof handle[method] === "function";
   if (has("authenticate")) rejectPool("Sequelize", "sequelize.transaction()");
   if ("$pool" in handle && has("query")) rejectPool("pg-promise", "db.tx()");
-  // A DataSource, a repository and a query runner have a manager. Without a query runner, that uses the pool.
+  // In TypeORM, a DataSource, a repository and a query runner each have an EntityManager. A manager without a query
+  // runner uses the pool, and so is not in a transaction.
   const manager = handle.manager ?? handle;
   if (manager["@instanceof"] === Symbol.for("EntityManager") && !manager.queryRunner) {
     rejectPool("TypeORM", "dataSource.transaction()");

@@ -16,13 +16,13 @@ export class Entry {
   /** Those that the cluster would add. */
   headers = {};
   batch?: OpenBatch;
-  /** False after a cancellation before its first attempt. */
+  /** Whether the job still reserves its id. A cancellation before any attempt frees it. */
   holdsId = true;
-  /** An earlier job has kept its id. */
+  /** Whether an earlier job still reserved the id, so that a cancellation of this one cannot free it. */
   followsARun = false;
   /** The attempt that is running, and its latest report. */
   running?: { job: RunningJob; progress?: string };
-  /** Of the last attempt that failed. */
+  /** The error of the last attempt that failed. */
   error?: string;
   /** As the gateway reports it, once the job has ended. */
   result?: Result & { job: string };

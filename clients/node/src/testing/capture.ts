@@ -202,7 +202,7 @@ class Capture {
     const query = new URLSearchParams(search);
     const until = query.has("dedup_until") && { dedup_until: "finished" };
     const response = this.#backlog.respond(topic, route, query, request);
-    // Nothing would run the job while the caller waits for it.
+    // A wait for an unfinished job gets no "pending" response, because nothing would run the job during the wait.
     if (response && !(query.has("wait_ms") && ["pending", "running"].includes(Object(response).state))) return response;
     if (route === "produce") {
       this.#record(

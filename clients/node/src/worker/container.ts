@@ -31,5 +31,5 @@ function cpuQuota(): number {
   return lowest;
 }
 
-/** Node itself follows only some quotas. */
+/** availableParallelism() alone is not enough, because it takes only some cgroup quotas into account. */
 export const usableCpus = () => Math.min(availableParallelism(), Math.ceil(cpuQuota()));

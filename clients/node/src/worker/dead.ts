@@ -66,7 +66,7 @@ export class DeadJob<Args extends unknown[] = unknown[]> {
 
 const digest = (value: string) => createHash("sha256").update(value).digest("hex");
 
-/** The headers that a callback gets. The trace comes first, because its job cannot carry those beyond the limit. */
+/** Returns the headers that a callback inherits. The trace headers come first, in case not all headers fit. */
 function inheritedHeaders({ headers }: Pick<Message, "headers">): string[][] {
   const all = Object.entries(headers).flatMap(([name, values]) => {
     const value: unknown = Array.isArray(values) ? values.at(-1) : values;
@@ -116,7 +116,7 @@ export function* callbacksFor(
   }
 }
 
-/** If the job is a callback that names its dead letter, this takes the arguments and headers from the letter. */
+/** Fills in an onDead callback that only refers to its dead letter, by reading the letter's value and headers. */
 export function completeCallback(client: Client, job: RunningJob): Promise<void> | undefined {
   const first = Object(job.data).args?.[0];
   const dead: Stored | undefined = first?.$type === DEAD_TYPE ? first.value : undefined;
@@ -142,7 +142,7 @@ async function readLetter(
     throw new DrmqError(`${problem}. Its worker needs read on that queue and its group: ${error.message}`);
   });
   const letter = reply?.messages[0];
-  // A topic that was purged uses its offsets again.
+  // The digest is compared too, because after a purge the same offset can hold another letter.
   if (letter?.offset === offset && digest(letter.value ?? "") === sha256) return letter;
   throw new DrmqError(`${problem}, which has been deleted. Keep the letter of a large job until its callback has run`);
 }
@@ -162,7 +162,7 @@ function restore(codec: Codec, prefixOf: (task: string) => string, stored: Store
 
 /** @internal */
 export class OnDead {
-  // The key undefined has the default.
+  // The callback of each task. The App's default callback has the key undefined.
   readonly #byTask = new Map<string | undefined, DeadCallback & { [TEMPLATE](parent: Client): Template }>();
   readonly #client: Client;
 

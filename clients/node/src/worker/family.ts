@@ -16,7 +16,7 @@ function attempt<T>(action: () => T): T | undefined {
 
 /** Adds the sessions that descend from `sessions`, and returns the live processes of all. */
 function members(sessions: Set<number>): number[] {
-  // /proc may belong to another PID namespace.
+  // If /proc belongs to another PID namespace, it is ignored, because its pids would name other processes here.
   const isOurs = attempt(() => readlinkSync("/proc/self")) === String(process.pid);
   const table = ((isOurs && attempt(() => readdirSync("/proc"))) || []).filter(Number).flatMap((name) => {
     const [state, parent, , session] =

@@ -52,7 +52,8 @@ export class LeaseKeeper {
 
   async receive(path: string, request: object): Promise<Received> {
     const poll = new AbortController();
-    // A gateway that reports no attempts rejects the field `runs` before it leases a job.
+    // The empty field `runs` is a version check: a gateway that is too old to report attempts rejects it, and does so
+    // before it leases any job.
     const body = encode({ wait_ms: POLL_MS, ...request, lease_ms: this.options.lease, wait_for_topic: true, runs: [] });
     const headers = {
       "Drmq-Report-Pause": "1",

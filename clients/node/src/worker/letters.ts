@@ -59,7 +59,7 @@ export class LetterReader {
       wait_ms: POLL_MS,
       consumer_id: `${hostname().slice(0, 64)}:${process.pid}`,
     });
-    // No start is confirmed, so a letter never uses up its attempts.
+    // Every attempt needs a confirmation, and this reader sends none. An expired lease therefore uses no attempt.
     const headers = { "Drmq-Report-Pause": "1", "Drmq-Reader": "watcher", "Drmq-Confirm-From": "1" };
     for (let failures = 0; !signal.aborted;) {
       try {
@@ -139,7 +139,8 @@ export class LetterReader {
       for (const letter of page.dead_letters) listed.set(`${letter.partition}-${letter.offset}`, letter);
     }
     if (!listed.has(key)) {
-      // a list from a node that lags must not cost a callback
+      // A node that lags may not list the letter yet. Unless the letter has been retried or deleted, that is an error,
+      // because acknowledging it now would lose its callback.
       const path = `/consumer-groups/drmqctl-redrive/topics/${this.#topic}/partitions/${partition}/messages/${offset}`;
       const { state } = await this.#request<{ state: string }>({ method: "GET", path });
       if (!["done", "cancelled", "gone"].includes(state)) throw new DrmqError("The letter is not listed yet");
@@ -154,7 +155,7 @@ export class LetterReader {
     });
   }
 
-  /** Only the gateway knows how large a callback can be. */
+  /** Tries ever smaller callbacks until one is accepted, because only the gateway knows its size limit. */
   async #sendCallback(message: Message, template: Template, letter: Letter, task: string): Promise<void> {
     let rejection;
     for (const callback of callbacksFor(template, this.source.name, letter, task, String(this.#topic))) {

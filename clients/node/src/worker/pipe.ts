@@ -25,8 +25,8 @@ export type Order =
   | { exit: true };
 
 /**
- * From the child, on descriptor 4. "late" takes back a "start". "held up" declines an order to stop that was read after
- * its `readBy`.
+ * A message from the child, on descriptor 4. "late" means that a job whose "start" was reported did not run after all.
+ * "held up" means that the child ignores an order to stop, because it read the order after its `readBy`.
  */
 export type Report =
   | ["ready", Manifest]

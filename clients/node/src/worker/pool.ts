@@ -30,7 +30,7 @@ const LOAD_MS = 300_000;
 const EXIT_MS = 5000;
 // For a job that is asked to stop.
 const GRACE_MS = 5000;
-// A child that reads an order later than this was blocked.
+// If a child takes longer than this to read an order to stop, its event loop counts as having been blocked.
 const HELD_UP_MS = 250;
 // How long a child that runs no job may leave its orders unread.
 const STUCK_MS = 60_000;
@@ -305,7 +305,8 @@ export class Pool implements Runner {
   }
 
   #finish(child: Child, job: HeldJob, outcome: Outcome, ms: number): void {
-    if (outcome.result || outcome.followUps) this.#policy(job); // in case the gateway rejects them
+    // This sets job.policy, which the reporter needs to fail the job if the gateway rejects its result or follow-ups.
+    if (outcome.result || outcome.followUps) this.#policy(job);
     if (outcome.route !== "release") return this.worker?.finish(job, outcome, ms);
     // The job has stopped on request.
     child.hasLeftovers ||= hasPrograms(child.process.pid ?? NaN);

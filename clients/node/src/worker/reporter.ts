@@ -79,7 +79,7 @@ export class Reporter {
     }
   }
 
-  /** The jobs that do not fit go behind the other requests. */
+  /** Takes the jobs of the next request. Those that do not fit into it are queued again after the other requests. */
   #takeRequest(): HeldJob[] {
     const [[key, rest]] = this.#requests;
     const jobs = takeBatch(
@@ -93,7 +93,7 @@ export class Reporter {
   }
 
   #mayOverlap(jobs: HeldJob[]): boolean {
-    if (jobs[0].outcome.followUps) return false; // those must stay in order
+    if (jobs[0].outcome.followUps) return false; // follow-up jobs must stay in order
     return jobs.length === LEASES_MAX && this.owner.isDistant && this.#failures === 0;
   }
 
@@ -111,7 +111,8 @@ export class Reporter {
       if (isRetriable(error) && performance.now() < this.#giveUpAt) return this.#tryAgain(jobs, error);
       if (!isRetriable(error) && (outcome.result || outcome.followUps)) return this.#findRejected(jobs, error);
       if (!isRetriable(error) && jobs.some((job) => job.outcome.reason !== outcome.reason)) {
-        // A gateway of DRMQ 0.10.0 takes only one reason, and another may limit the size of a request.
+        // The jobs are reported again with one request for each reason, because a gateway of DRMQ 0.10.0 accepts only
+        // one reason in a request, and any gateway may reject a large request.
         for (const job of jobs) this.add(job, job.outcome, "by reason");
         return;
       }
@@ -130,7 +131,10 @@ export class Reporter {
     for (const job of jobs.reverse()) this.add(job, job.outcome, "first");
   }
 
-  /** Nothing was stored, and the fault may lie with only one of the jobs. */
+  /**
+   * Handles a rejected report, which has stored nothing. Several jobs are reported again one by one, because the fault
+   * may lie with only one of them. A single job fails.
+   */
   #findRejected(jobs: HeldJob[], error: unknown): void {
     if (jobs.length > 1) {
       for (const job of jobs) this.add(job, job.outcome, "alone");
@@ -146,7 +150,7 @@ export class Reporter {
     const headers: Record<string, string> = {};
     if (outcome.isDeclined) headers["Drmq-Decline"] = "1";
     if (outcome.isExhausted) headers["Drmq-Last-Attempt"] = "1";
-    // One task's failures must not pause the others.
+    // The failure does not count towards pausing the queue, because that would stop the queue's other tasks too.
     if (outcome.route === "nack" && source.taskAttempts) headers["Drmq-No-Breaker"] = "1";
     const fields = (outcome.fields ?? "") + listsOf(jobs);
     const post = (more: string) => keeper.settle(source.path, outcome.route, leasesOf(jobs), fields + more, headers);

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// A signal to all processes of a service can reach a job's programs before it reaches the worker. A failure that looks
-// like the effect of one therefore waits for the worker's own signal, which would excuse it.
+// A stop signal to all processes of a service can reach a job's programs before it reaches the worker. If a failure
+// looks like the effect of such a signal, its report is therefore delayed. If the worker gets the signal meanwhile, the
+// job is released and keeps its attempt.
 import type { Outcome } from "../jobs/job.js";
 import type { HeldJob } from "./worker.js";
 
 const WAIT_MS = 500;
-// To keep frequent failures fast, the next wait begins only after this pause.
+// After a wait, failures are reported at once for this long, so that frequent failures do not slow the worker down.
 const PAUSE_MS = 5000;
 
 export class SignalWait {

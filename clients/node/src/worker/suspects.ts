@@ -5,8 +5,9 @@ import type { HeldJob, Runner } from "./worker.js";
 
 // A suspect waits no longer for the running jobs, which might be waiting for its result.
 export const PARKED_MS = 60_000;
-// A dead worker leaves many jobs that it had only fetched, after those that it was running. If this many have run
-// alone, or two for each that runs at once, the others run normally while they have attempts to spare.
+// Most suspects of a dead worker were only prefetched, and they arrive after those that it was running. So only the
+// first ALONE_JOBS run alone, or twice the runner's capacity if that is more. Later suspects run normally while they
+// have attempts to spare.
 const ALONE_JOBS = 16;
 // A job that arrives from a dead worker in a later attempt always runs alone.
 const SPARE_ATTEMPTS = 3;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lets the queues of a worker take turns. A queue whose jobs were returned, because others came first, gets a head
-// start for its next receive. Otherwise a queue with a backlog of long jobs would win every time.
+// Lets the queues of a worker take turns. If a queue's jobs were released because they waited too long behind other
+// jobs, its next receive gets a head start. Otherwise a queue with a backlog of long jobs would starve the others.
 import type { Source } from "./worker.js";
 
 export class Turns {

@@ -451,9 +451,9 @@ export class Worker {
   }
 
   /**
-   * Keeps fetching ahead from undoing a limit. Jobs that collect behind a slow one would start together, whatever their
-   * rate.
-   * A waiting job also takes up its queue's concurrency, which an idle worker could use.
+   * Returns how many jobs to request from a queue, so that prefetching does not defeat its limits. Jobs that collect
+   * behind a slow one would start together, whatever the queue's rate. A waiting job also counts against the queue's
+   * concurrency, which an idle worker could use.
    */
   #roomIn(source: Source): number {
     if (performance.now() > (this.waiting.at(0)?.received ?? Infinity) + 2 * this.#aheadMs) return 0;
@@ -497,14 +497,16 @@ export class Worker {
     await Promise.all(further);
   }
 
-  /** A further receive runs beside others of its queue. */
+  /**
+   * Makes one receive request. `isFurther` marks an additional one, which runs in parallel with others of its queue.
+   */
   async #receiveOnce(keeper: Keeper, receiver: Receiver, count: number, isFurther: boolean): Promise<void> {
     const { source, request } = receiver;
     this.#polls++;
     if (isFurther) this.#requested += count;
     try {
       const begin = performance.now();
-      // A long poll would not show that the cluster is back.
+      // During an outage the request does not wait, because a long poll would delay the news that the cluster is back.
       const isBrief = isFurther || this.#isCutOff || (this.isWatched && this.outage);
       const reply = await keeper.receive(source.path, {
         ...request,
@@ -536,8 +538,11 @@ export class Worker {
   }
 
   /**
-   * The broker asks for a confirmation from the attempt on that is the last for any task. A job that has further
-   * attempts need not wait for its own, so one request confirms all such jobs. If that fails, each is confirmed alone.
+   * Confirms in one request the start of those jobs that have attempts left after this one.
+   *
+   * The broker asks for a confirmation from a single attempt number on, the lowest limit of any task. It therefore also
+   * asks for jobs of tasks with more attempts. Those can be confirmed early, so that they need no request of their own
+   * when they start. If this request fails, each job is confirmed at its start.
    */
   async #confirmSpare(keeper: Keeper, source: Source, messages: Message[]): Promise<void> {
     const spare = withSpareAttempts(source, messages);
@@ -555,7 +560,7 @@ export class Worker {
     if (this.isStopping) return void this.#release(() => true);
     if (this.#isIsolating) {
       this.#release((job) => !job.isIsolated);
-      if (messages.length === 0) return; // a cancelled poll has no news
+      if (messages.length === 0) return; // the empty response of a cancelled poll says nothing about the queue
     }
     this.#notice(`Queue ${source.name} is paused`, paused, `Queue ${source.name} is no longer paused`);
     this.#notice(`Queue ${source.name}`, warning);
