@@ -314,7 +314,8 @@ reply_running(struct http_request *q, drmq_client *c, const json_t *plan, const 
                         200,
                         plan_summary(plan, &counted, total - counted.done, /* has_ended= */ false));
 
-        /* A new leader has yet to read the batch. */
+        /* The leader has no counts for the batch, as after an election. The jobs are therefore
+         * queried, starting from the progress that the step's memo has recorded. */
         memo_parse(reason, &counted);
         n = plan_list(plan, counted.done, /* as_ranges= */ true, ranges, ELEMENTSOF(ranges));
         r = client_query_jobs(c,
@@ -332,7 +333,9 @@ reply_running(struct http_request *q, drmq_client *c, const json_t *plan, const 
                 q, 200, plan_summary(plan, &counted, n_pending, /* has_ended= */ false));
 }
 
-/* A batch keeps its outcome when its dead letters are retried. The outcome is complete without them, so errors are ignored. */
+/* Adds to @summary what has become of the batch's dead letters that were retried. The batch's own
+ * outcome does not change with a retry. Errors are ignored, because the summary is usable without
+ * these counts. */
 static void add_retries(struct http_request *q,
                         drmq_client *c,
                         const json_t *plan,

@@ -109,7 +109,8 @@ static int plan(drmq_client *c,
                 m->first = t->partitions[i].first_offset;
                 m->end = t->partitions[i].next_offset;
         }
-        /* The end of a partition with an open transaction is before its next offset. */
+        /* The ends are requested too, because an open transaction puts the readable end of a
+         * partition before its next offset. */
         r = drmq_topic_offsets(
                 c,
                 topic,
@@ -184,7 +185,8 @@ static int read_target(struct http_request *q, enum drmq_from *ret, int64_t *ret
         return 0;
 }
 
-/* Replaces the targets of @moves, which are the ends of the partitions, with the offsets of a preview. */
+/* Sets the targets of @moves to the request's "offsets", which come from an earlier preview. On
+ * entry, the targets are the ends of the partitions. */
 static int read_offsets(struct http_request *q, struct move *moves, size_t n, uint64_t only) {
         const json_t *list = json_object_get(q->json, "offsets");
         const size_t n_wanted = only == DRMQ_PARTITION_ANY ? n : 1;

@@ -180,7 +180,7 @@ static int list_jobs(struct http_request *q, drmq_client *c) {
                             job_to_json(l.jobs + i, l.extras.jobs + i, l.state_name, l.state)) < 0)
                         return http_fail_errno(q, -ENOMEM, NULL);
         }
-        /* The list is complete without progress, so an error is ignored. */
+        /* Errors are ignored, because the list is usable without the jobs' progress. */
         if (n > 0 && l.state == DRMQ_JOB_RUNNING)
                 (void) client_query_jobs(c, q->topic, q->group, shown, n, set_progress, list);
         r = l.n == 0 && l.state == DRMQ_JOB_DEAD ? check_group(q, c) : 0;
@@ -597,7 +597,8 @@ static int change_letters(struct http_request *q, drmq_client *c, bool deletes) 
                         q, 400, "\"jobs\" cannot be combined with \"filter\" or \"dry_run\".");
         if (has_filter || is_dry)
                 return change_matching(q, c, deletes, is_dry);
-        /* Go writes an empty list of jobs as null, which must not select all letters. */
+        /* A body such as {"jobs": null} is rejected, because Go's client writes an empty list as
+         * null, and that must not select all letters. */
         if (!has_jobs && json_object_size(q->json) > 0)
                 return http_fail(q,
                                  400,

@@ -152,7 +152,8 @@ static int begin_session(struct http_request *q,
                                  502,
                                  "The identity provider has sent no token for the audience \"%s\".",
                                  provider->audience);
-        /* Each request has to unpack a packed token, so a token is packed only if it must be. */
+        /* A token is packed only if it would not fit otherwise, because each request then has to
+         * unpack it. */
         if (n_whole + strlen(refresh_token ?: "") > TOKENS_BYTES_MAX &&
             token_pack(token, packed, sizeof(packed)))
                 token = packed;

@@ -94,8 +94,8 @@ put_header_text(struct writer *w, const char *prefix, const drmq_message *m, con
                 writer_put_string(w, "null");
 }
 
-/* A letter does not contain its job's id, so that comes from the same page of the list of dead jobs. If the user may not
- * see that list, the names are unknown. */
+/* Looks up the ids of the page's jobs in the list of dead jobs, because a dead letter does not
+ * contain its job's id. If the user may not see that list, the ids stay unknown. */
 static void load_names(const struct http_request *q, drmq_client *c, struct page *p) {
         struct drmq_job_cursor cursor = { .partition = (uint32_t) p->partition,
                                           .offset = p->offset };

@@ -681,7 +681,8 @@ static int ack(struct http_request *q) {
         return await_operation(q, r, op, on_settled);
 }
 
-/* The texts borrow from the request. With @has_crashed, the items are replaced by marked ones first. */
+/* Points @ret at the @n texts in "reasons", which belong to the request. With @has_crashed, each
+ * text first gets the prefix CRASH_REASON. */
 static int parse_reasons(struct http_request *q, size_t n, bool has_crashed, const char **ret) {
         json_t *list = json_object_get(q->json, "reasons");
 

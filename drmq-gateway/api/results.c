@@ -49,7 +49,8 @@ json_t *job_report_to_json(const struct job_report *r) {
                 [RESULT_PENDING] = "pending",     [RESULT_DONE] = "done", [RESULT_DEAD] = "dead",
                 [RESULT_CANCELLED] = "cancelled", [RESULT_GONE] = "gone",
         };
-        /* Clients expect a value with "done". */
+        /* A result that was too large to store is shown as "gone", because clients expect a value
+         * with "done". */
         const enum result_state shown = r->is_too_large ? RESULT_GONE : r->state;
         const char *state = states[shown];
 

@@ -41,7 +41,8 @@ add_rule(json_t *rules, enum drmq_resource resource, const char *pattern, unsign
                                                rights_json(rights)));
 }
 
-/* The dashboard only chooses its buttons with these, so they may promise more than a node permits. */
+/* Translates a Kafka ACL into rules for the dashboard. They may allow more than a node does, which
+ * is harmless because they only decide which buttons are shown. */
 static void add_acl(json_t *rules, json_t *denies, const struct drmq_acl *a) {
         const bool allows = streq(a->permission, "allow");
         static const char *const resources[] = { "topic", "group", "transactional-id" };
@@ -66,7 +67,7 @@ static void add_acl(json_t *rules, json_t *denies, const struct drmq_acl *a) {
                 for (size_t k = 0; k < ELEMENTSOF(table); k++)
                         if (streq(a->resource, resources[i]) &&
                             streq(a->operation, table[k].operation) &&
-                            /* A deny of one of these operations leaves the others. */
+                            /* Denying one operation of "manage" leaves the others. */
                             (allows || table[k].rights != DRMQ_RIGHT_MANAGE))
                                 add_rule(allows ? rules : denies,
                                          i,

@@ -78,7 +78,8 @@ static json_t *partition_json(const struct drmq_topic_usage *u, size_t i) {
         /* clang-format on */
 }
 
-/* Returns the first offset of each partition from the time in the query on. Without one, *@ret_n is 0. */
+/* Returns, for each partition, the first offset at or after the time in the parameter "before".
+ * Without that parameter, *@ret_n is 0. */
 static int find_offsets(struct http_request *q, drmq_client *c, uint64_t **ret, size_t *ret_n) {
         const struct drmq_offset_info *infos;
         int64_t ms;
@@ -98,7 +99,8 @@ static int find_offsets(struct http_request *q, drmq_client *c, uint64_t **ret, 
         return 0;
 }
 
-/* Offsets can have gaps, so this is an upper bound. */
+/* Returns the number of messages before @offset in partition @i. It is an upper bound, because
+ * offsets can have gaps. */
 static json_t *older_json(const struct drmq_topic_usage *u, size_t i, uint64_t offset) {
         const uint64_t n = offset - MIN(offset, u->topic->partitions[i].first_offset);
 

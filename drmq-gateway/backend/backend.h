@@ -54,8 +54,9 @@ struct backends *backends_free(struct backends *all);
 
 /* Returns the user of a credential that is cached and verified, or NULL. */
 const char *backends_find_user(struct backends *all, const struct credential *credential);
-/* Returns a reference to the backend for @credential. A new one is not verified. @digest receives the credential's digest. If it
- * holds that already, because the connection has presented the credential before, nothing is hashed. */
+/* Returns a reference to the backend for @credential. A new backend is not verified. @digest
+ * receives the credential's digest. If it already holds that digest from the connection's previous
+ * request, the credential is not hashed again. */
 int backend_get(struct backends *all,
                 const struct credential *credential,
                 uint8_t digest[static CREDENTIAL_DIGEST_BYTES],

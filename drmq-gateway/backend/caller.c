@@ -256,7 +256,8 @@ static void on_login_done(struct job *j, _unused_ bool has_run) {
         b->is_verified = l->result >= 0;
         b->is_limited = l->is_limited;
         b->end_usec = l->end_usec;
-        /* A cluster is found to be too old only after it has accepted the password. */
+        /* -EOPNOTSUPP does not count as a failed login, because a cluster is found to be too old
+         * only after it has accepted the password. */
         if (b->is_verified || l->result == -EOPNOTSUPP)
                 charge(l->host, &b->credential, /* is_refund= */ true);
         if (b->is_verified) {
@@ -333,7 +334,8 @@ reject_signature(struct http_request *q, const struct key_proof *proof, const ch
         return http_fail(q, 401, "Login failed: %s", why);
 }
 
-/* @proof is given with an access key, and is NULL otherwise. It sets the address of @credential. */
+/* @proof is given with an access key, and is NULL otherwise. This function sets the address in
+ * @credential. */
 static int log_in(struct http_request *q,
                   struct credential *credential,
                   const struct key_proof *proof,

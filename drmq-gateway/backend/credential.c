@@ -167,7 +167,8 @@ int credential_from_json(const char *text, size_t n, struct credential *ret) {
         return set_password(ret, user, n_user, password, n_password);
 }
 
-/* The secret of an access key is the signature of one request. */
+/* Whether the secret is part of the credential's identity. That of an access key is not, because it
+ * is a signature, which differs for each request. */
 static bool has_secret(const struct credential *c) {
         return c->kind != CREDENTIAL_KEY && c->kind != CREDENTIAL_ANONYMOUS;
 }

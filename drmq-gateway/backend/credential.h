@@ -63,9 +63,11 @@ int credential_from_json(const char *text, size_t n, struct credential *ret);
 /* Returns the claims of a JWT without verifying it, or NULL. @token may be NULL. */
 json_t *token_claims(const char *token);
 
-/* Equal only for equal credentials, or for access keys with the same scope, from the same place. Return: 0; -ENOMEM. */
+/* Two digests are equal only if the credentials come from the same place, and are equal or are
+ * access keys with the same scope. Return: 0; -ENOMEM. */
 int credential_digest(const struct credential *c, uint8_t ret[static CREDENTIAL_DIGEST_BYTES]);
-/* Whether the digests would be equal. The time does not depend on the secret of @known, whose array must end with zeroes. */
+/* Whether the two credentials would have the same digest. The time taken does not depend on the
+ * secret of @known, which must be padded with zeroes to the end of its array. */
 bool credential_matches(const struct credential *c, const struct credential *known);
 /* Wipes the secret up to its NUL. Call it before a shorter secret replaces it, too. */
 void credential_forget(struct credential *c);

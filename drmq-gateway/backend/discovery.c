@@ -32,7 +32,8 @@ struct discovery {
         usec_t next_usec; /* of the job */
 };
 
-/* The login tells a node, for its status, that other machines can reach it through this gateway. */
+/* If other machines can reach this gateway, this logs in once as a remote anonymous caller. The
+ * node then shows in its status that it is reachable that way. */
 static void report_reachable(const struct gateway *g) {
         static const struct credential remote = { .is_remote = true };
         _cleanup_(drmq_client_freep) drmq_client *c = NULL;

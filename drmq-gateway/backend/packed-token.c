@@ -75,7 +75,8 @@ static size_t expand(const uint8_t *from, size_t n, uint8_t to[static PART_BYTES
                         to[k++] = text[i];
                         continue;
                 }
-                /* The form ends in a comma, which replaces the last NUL of hex_write(). */
+                /* hex_write() also writes a NUL after its digits. That stays within the UUID,
+                 * because uuid_form ends in a comma, which overwrites the last one. */
                 for (size_t f = 0; uuid_form[f]; f += uuid_form[f] == 'x' ? 2 : 1)
                         if (uuid_form[f] == 'x')
                                 hex_write((char *) to + k + f, text + ++i, 1);

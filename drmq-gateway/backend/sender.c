@@ -48,7 +48,8 @@ static void finish(struct sender *s, struct produce *p) {
 
 static void complete(struct sender *s, struct produce *p);
 
-/* Whether complete() would call neither a producer nor its client, so that it needs no event of its own. */
+/* Whether complete() would only send the HTTP response. It can then run inside the producer's
+ * callback, because it calls neither the producer nor its client. */
 static bool only_replies(const struct sender *s, const struct produce *p) {
         return p->error == 0 && p->first_error == 0 && !p->reply && p->outlet == s->shared;
 }

@@ -131,7 +131,9 @@ struct http_request {
 const char *http_param(const struct http_request *q, const char *name);
 const char *http_query(const struct http_request *q, const char *name);
 
-/* A request is asked for about twenty headers, most of which it lacks. For a literal name, this is a constant. */
+/* Returns a header's bit in absent_headers. That filter saves most look-ups, because the gateway
+ * checks each request for about twenty headers, and most are absent. For a literal name, the result
+ * is a compile-time constant. */
 static inline uint64_t header_bit(const char *name, size_t n) {
         return UINT64_C(1) << (n * 7 + ((unsigned char) name[0] | 0x20u)) % 64;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* The functions that build a value return nullptr for anything that jansson might reject. It then parses the whole text, and
- * describes the error. */
+/* The functions that build a value return nullptr for anything that jansson might reject. The whole
+ * text is then parsed by jansson instead, which also describes the error. */
 
 #include "drmq-gateway/server/json-tree.h"
 
@@ -9,14 +9,16 @@
 #include "input/json-stream.h"
 #include "input/json-text.h"
 
-/* Each level scans its text again, so jansson is faster for a deeper one. */
+/* A text that is nested more deeply is left to jansson. That is faster, because this parser scans
+ * the text again at each level. */
 static constexpr unsigned DEPTH_MAX = 8;
 /* Any number with this many digits fits into a json_int_t. */
 static constexpr size_t DIGITS_MAX = 18;
 
 static json_t *build(struct json_text v);
 
-/* Returns the contents of a string. They are in *@ret_copy if they had escapes, and absent if they have a NUL. */
+/* Returns the contents of a string, or an absent value if they contain a NUL. If the string has
+ * escapes, the contents are decoded into *@ret_copy, which the caller frees. */
 static struct json_text unquote(struct json_text v, char **ret_copy) {
         ssize_t n;
 

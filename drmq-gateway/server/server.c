@@ -38,7 +38,8 @@
 /* To resume a connection, an instance of libmicrohttpd visits all that it has suspended. So that waiting requests do not
  * slow the others down, the connections are divided among several instances. */
 #define CONNECTIONS_PER_DAEMON 128u
-/* libmicrohttpd needs several runs to send a response. An iteration of the event loop costs more than one of them. */
+/* libmicrohttpd needs several runs to send a response. Up to this many are made for one event,
+ * because a run costs less than an iteration of the event loop. */
 static constexpr unsigned RUNS_PER_EVENT = 3;
 /* Handshakes run on the event loop, and those that have begun should finish first. */
 #define HANDSHAKES_PER_EVENT 8u
@@ -206,7 +207,7 @@ static bool awaits_request(const struct server *s) {
 static void run_due(struct server *s) {
         const struct daemon *last = list_last(&s->due, struct daemon, in_due);
 
-        /* Those that become due again wait for the next call. */
+        /* The loop ends at @last, so a daemon that becomes due again waits for the next call. */
         for (struct daemon *d = NULL; d != last && (d = list_pop(&s->due, struct daemon, in_due));)
                 daemon_run(d);
 }

@@ -19,7 +19,8 @@ struct server *server_free(struct server *s);
 int server_serve(struct server *s);
 /* Takes a listening socket, also on failure. */
 int server_listen(struct server *s, int fd);
-/* Stops accepting and ends the long polls. The event loop exits after the last request and return. */
+/* Stops accepting connections and ends the long polls. The event loop exits when the last request
+ * and the last return of messages (api/returns.h) have finished. */
 void server_stop(struct server *s);
 /* Makes libmicrohttpd run soon. Call it after MHD_upgrade_action(). */
 void server_kick(struct server *s);

@@ -35,7 +35,7 @@ export function useParameter(name: string): [string, (value: string) => void] {
   return [value, change];
 }
 
-/** State that Back and a reload restore, but that a link does not carry. It must survive JSON. */
+/** State that Back and a reload restore, but that a link does not carry. The value must be serializable as JSON. */
 export function useKept<T>(name: string): [T | undefined, (value: T | undefined) => void] {
   const value = useSyncExternalStore(onHashChange, () => currentVisit().values[name] as T | undefined);
 

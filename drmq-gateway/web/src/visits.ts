@@ -12,7 +12,7 @@ interface Visit {
 
 const STORAGE_KEY = "drmq-visits";
 const VISITS_MAX = 50;
-/** A page that is still too short after this time stays where it is. */
+/** How long to keep trying to restore the scroll position, while the page is still too short for it. */
 const SCROLL_MS = 10_000;
 const CONTROLS = "a[href], button, input, select, summary, [tabindex='0']";
 
@@ -47,7 +47,10 @@ function describe(element: Element): string {
   return JSON.stringify([element.tagName, name, row, element.closest("section, nav")?.getAttribute("aria-label")]);
 }
 
-/** Runs after each change of the page, because its rows arrive later, and a list that loads again replaces them. */
+/**
+ * Restores the scroll position and the focus. It runs after each change of the page, because rows arrive later, and a reloaded list
+ * replaces them.
+ */
 function restore() {
   const { focus, scroll = 0 } = current;
   if (performance.now() < scrollsUntil) {

@@ -117,7 +117,7 @@ async function jobsAndBatches(page, main) {
   await shows(main, /^(?!.*paid).*Retried since: 1 pending.*in retry 1/s);
   await post(`${queue("shop")}/resume`, {});
 
-  // Its page numbers the retry, and offers no further one once the dead letter is deleted.
+  // The job's page shows the number of the retry, and offers no further retry once the dead letter is deleted.
   await region(page, "Jobs").getByRole("link").click();
   await shows(region(page, "Attempts"), /Attempt 1 of retry 1\s+dead.*Attempt 1\s+dead/s);
   await act(page, main, "Delete");

@@ -36,7 +36,10 @@ const GRID = { gap: 24, top: 56, perLine: 3, line: 17 };
 
 export const linkLines = <T>(links: T[]) => Array.from({ length: Math.ceil(links.length / GRID.perLine) }, (_, i) => ({ y: 18 + i * GRID.line, links: links.slice(i * GRID.perLine, (i + 1) * GRID.perLine) }));
 
-/** Like arrange(), but in rows that fit into `width`. Each box has room for news above it, and for its links below it. */
+/**
+ * Like arrange(), but in rows that fit into `width`. Each box has room above it for the announcement of an election, and below it for its
+ * links.
+ */
 export function arrangeInRows(n: number, height: number, width: number) {
   const columns = Math.max(1, Math.min(n, Math.floor(width / (BOX_WIDTH + GRID.gap))));
   const pitch = height + 44 + Math.ceil((n - 1) / GRID.perLine) * GRID.line;

@@ -14,7 +14,7 @@ interface Props {
   /** The dialog closes if this succeeds, and shows the error if it fails. */
   onSubmit: (field: (name: string) => string, isChanged: (name: string) => boolean) => Promise<unknown>;
   onClose: () => void;
-  /** For an action that can stop part of the way. Any other cannot be cancelled once it has begun. */
+  /** Stops the action, if it can be stopped part of the way. Without this, the dialog cannot be cancelled once the action has begun. */
   onStop?: () => void;
   children: ReactNode;
 }
@@ -31,13 +31,14 @@ export function FormDialog({ title, action, confirmName, isDisabled, onSubmit, o
 
   useEffect(() => {
     dialog.current?.showModal();
-    // A checkbox is optional, but the name must be typed.
+    // If the browser has focused a checkbox, the focus moves to the field for the name, because only that field is required.
     if (document.activeElement?.matches("[type=checkbox]")) confirmation.current?.focus();
     initial.current = new FormData(dialog.current?.querySelector("form") ?? undefined);
   }, []);
 
   useEffect(() => {
-    // A browser ignores a handler of "cancel" at the second Escape, and the focus is outside while the button is disabled.
+    // Escape is blocked with a key listener, because a browser ignores a handler of "cancel" at the second Escape. The listener is not on
+    // the dialog, because the focus is outside it while the button is disabled.
     const keepOpen = (event: KeyboardEvent) => isBusy && event.key === "Escape" && event.preventDefault();
     const leave = () => isBusy || dialog.current?.close();
     addEventListener("keydown", keepOpen);

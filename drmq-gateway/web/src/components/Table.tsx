@@ -29,7 +29,7 @@ interface Props<T> {
   descendingBy?: string;
   /** Below this width, the table is stacked. */
   minWidth?: number;
-  /** A text below the row, of any length. Such a table renders all of its rows. */
+  /** Returns a text of any length to show below the row. A table with this option renders all of its rows, not only those in view. */
   detail?: (row: T) => ReactNode;
 }
 

@@ -15,7 +15,7 @@ function state(member: Member) {
   return member.connected ? <Badge tone="good">connected</Badge> : <Badge>not connected</Badge>;
 }
 
-/** The leases of an HTTP worker have members of their own, which are not connected. This adds them to the worker's row. */
+/** Merges the members of each HTTP worker into one row. Its leases belong to separate members with its name, which are not connected. */
 function byWorker(members: Member[]): Member[] {
   const rows: Member[] = [];
   const named = new Map<string, Member>();

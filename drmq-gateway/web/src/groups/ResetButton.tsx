@@ -18,7 +18,10 @@ const COLUMNS: Column<ResetRow>[] = [
 /** Whether the text is a date or a time of day, as drmqctl reads them, without a zone. */
 const lacksZone = (to: string) => /^(\d{4}-|\d\d?(:|\s?[ap]m)|yesterday|today|tomorrow|mon|tue|wed|thu|fri|sat|sun)/i.test(to) && !/(z|utc|gmt|[+-]\d\d:?\d\d)$/i.test(to);
 
-/** A time without a zone means the browser's. Its offset from UTC may have been another one at that time than now. */
+/**
+ * A time without a zone is in the browser's zone. If that zone had another offset from UTC at the given time than it has now, the preview
+ * is repeated with that offset.
+ */
 async function previewReset(group: string, topic: string, partition: number | undefined, to: string) {
   const at = (zone: string) => resetGroup(group, topic, { to: lacksZone(to) ? `${to} ${zone}` : to, partition, dry_run: true });
   const zoneNow = zoneOffset(Date.now());

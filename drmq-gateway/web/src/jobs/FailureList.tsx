@@ -72,7 +72,7 @@ export function FailureList({ queues, onChange }: { queues: QueueRow[]; onChange
     const top = [...tasks].sort((a, b) => b[1] - a[1]).slice(0, TASKS_SHOWN);
     const id = `${queueKey({ topic, group })}/${kind}`;
     const scope = { ...filter, topic, group, state, error: text };
-    // The buttons of a list that shows one message must not reach the rest of its kind.
+    // If the list is filtered to one error message, the buttons act only on that message, and not on the others of its kind.
     const selected = chosenKind || kind;
     const [only] = messages.length === 1 && !messages[0]?.varies ? messages : [];
     return (

@@ -33,7 +33,7 @@ export function Filters({ queues, hasAll, filter, rows = [], onChange, children 
   const period = !until && PERIODS.some(([id]) => id === since) ? since : CUSTOM;
   const choosePeriod = (id: string) => onChange({ since: id === CUSTOM ? String((Math.floor(Date.now() / HOUR_MS) - 1) * HOUR_MS) : id, until: "" });
 
-  // Back can bring other times, which the fields must then show.
+  // The fields' keys include the history entry, so that the fields are reset to its times after Back.
   const visit = String(history.state?.visit);
   const timeField = (name: "since" | "until", label: string) => (
     <label key={`${name} ${visit}`}>

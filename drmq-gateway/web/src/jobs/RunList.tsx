@@ -25,7 +25,7 @@ export function RunList({ queues }: { queues: Queue[] }) {
   const pages = usePages<RunStart[]>(query);
   const topics = filter.topic ? [filter.topic] : [...new Set(queues.map((queue) => queue.topic))];
   const { data: newest, error } = useQuery(mergeRuns, { ...query, starts: pages.start ?? topics.map((topic) => ({ topic, skip: 0 })) }, pages.start ? Infinity : 5000);
-  // New runs would push the row that has the keyboard's focus off the page.
+  // The page is not refreshed while a row has the keyboard's focus, because new runs would push that row off the page.
   const [holding, setHolding] = useState<{ key: string; page: typeof newest }>();
   const key = JSON.stringify([query, pages.start]);
   const held = holding?.key === key ? holding.page : undefined;

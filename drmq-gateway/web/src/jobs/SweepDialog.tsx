@@ -22,7 +22,10 @@ export interface Sweep {
 const post = ({ group, topic }: Queue, verb: Sweep["verb"], body: Schemas["LetterChange"], signal?: AbortSignal) =>
   request<Required<Responses["retryDeadLetters"]>>("POST", `${queuePath(group, topic)}/dead-letters/${verb.toLowerCase()}`, { body, signal });
 
-/** The messages are read after the count, so they include those of jobs that have died since the list was loaded. */
+/**
+ * Counts the dead letters, and then loads their error messages. In this order, the messages cover every letter that was counted, even one
+ * that is newer than the list on the page.
+ */
 async function countLetters({ verb, queues, filter }: Sweep, signal: AbortSignal) {
   const counted = await fromEach(queues, async (queue) => [{ ...queue, ...(await post(queue, verb, { filter, dry_run: true }, signal)) }]);
   const { task = "", error, kind, since = "", until = "" } = filter;
@@ -32,7 +35,9 @@ async function countLetters({ verb, queues, filter }: Sweep, signal: AbortSignal
   return { rows: counted.rows, problem: counted.problem || problem, messages, hasMoreMessages: next.length > 0 };
 }
 
-/** Counts first, and changes only the letters that it has counted. Stop ends it after the current request. */
+/**
+ * Counts the dead letters first, and then changes only those that it has counted. The Stop button ends the sweep after the current request.
+ */
 export function SweepDialog({ sweep, onChange, onClose }: { sweep: Sweep; onChange: (change: Change) => void; onClose: () => void }) {
   const { data, error } = useQuery(countLetters, sweep, Infinity);
   const [progress, setProgress] = useState<number>();

@@ -20,7 +20,7 @@ export async function loadBatchTask({ topic, batch, group }: Batch & Queue, sign
   return task ?? (await collectRuns({ topic, group, job, limit: 1 }, signal)).runs[0]?.task ?? null;
 }
 
-/** Returns a page of the batch's jobs. For failures, it reads on for a bounded number of requests. */
+/** Returns a page of the batch's jobs. With `onlyFailed`, it scans until the page is full, but makes at most REQUESTS_MAX requests. */
 export async function loadBatchJobs({ onlyFailed, ...query }: Batch & { from: number; onlyFailed: boolean }, signal: AbortSignal) {
   if (!onlyFailed) return listBatchResults({ ...query, limit: PAGE_JOBS }, signal);
   const results: Result[] = [];

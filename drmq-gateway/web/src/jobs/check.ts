@@ -10,10 +10,13 @@ const NAMES_SHOWN = 10;
 const TIMEOUT_MS = 30_000;
 const FORM = '{"task": "NAME", "args": [...]}';
 
-/** The user may send the value all the same, because a queue can mix tasks with other jobs, and a task can be new. */
+/**
+ * The value does not look like a job for this queue. The user may send it anyway, because a queue can mix tasks with other jobs, and a task
+ * can be new.
+ */
 export class DoubtError extends Error {}
 
-/** The start of a job is enough. */
+/** Returns the task's name, or [] if the value is not a task's job. It needs only the start of the value, so a preview is enough. */
 const taskAtStart = (value: string | null | undefined) => /^\s*\{\s*"task"\s*:\s*"([^"\\]+)"\s*,\s*"args"\s*:\s*\[/.exec(value ?? "")?.[1] ?? [];
 
 /** A topic does not record that it is a queue of tasks, so this looks at its newest jobs, its runs and its schedules. */
@@ -22,7 +25,7 @@ async function knownTasks(topic: string): Promise<string[]> {
   const scheduled = (await listSchedules(signal)).filter((schedule) => schedule.topic === topic).flatMap((schedule) => taskAtStart(schedule.value));
   if (!may(["read", "topic", topic])) return scheduled;
 
-  // A part that cannot be read now must not keep the user from sending.
+  // Errors are ignored, so that a failure to read the jobs or the runs does not keep the user from sending.
   const [stored, ran] = await Promise.all([
     getMessages(topic, { order: "newest", limit: SAMPLES, preview: 512 }, signal).then(({ messages }) => messages.flatMap((message) => taskAtStart(message.value)), () => []),
     listRuns({ topic, limit: SAMPLES }, signal).then(({ runs }) => runs.flatMap((run) => (run.origin !== "schedule" && run.task) || []), () => []),

@@ -16,8 +16,8 @@ export type ErrorMessage = FailureGroup["messages"][number];
 export const byCount = (a: ErrorMessage, b: ErrorMessage) => Number(!a.kind) - Number(!b.kind) || b.count - a.count;
 
 /**
- * Adds up the messages of one kind from several tasks and requests. If one of those has put a
- * pattern into one row, that row takes the others' too, so that its count is what its id selects.
+ * Adds up the counts of equal error messages from several tasks and requests. If one response has a single row for a whole pattern, the
+ * other responses' messages with that pattern are added to it, so that its count matches the jobs that its id selects.
  */
 function addUp(messages: ErrorMessage[]): ErrorMessage[] {
   const ids = new Set(messages.map((message) => message.kind));

@@ -10,7 +10,7 @@ export function journalOf(topic: string, job: FoundJob, runs: Run[]) {
 
   // Only commands have the fields of a job. No word may need quoting.
   const match = run.id && /^[\w.:/@-]+$/.test(run.id) ? `DRMQ_JOB=${run.id}` : `DRMQ_POSITION=${run.job}`;
-  // A task is logged by a child of the worker, whose pid is unknown.
+  // A task's log is selected by time, because a child of the worker writes it, and that child's pid is unknown.
   const start = Math.floor((run.started_at ?? run.ended_at ?? 0) / 1000);
   const end = Math.floor((run.ended_at ?? 0) / 1000);
   const words = run.exit_status ? `DRMQ_TOPIC=${topic} ${match}` : `--since @${start} --until @${Math.max(start, end) + 5}`;

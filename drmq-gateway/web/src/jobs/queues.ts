@@ -6,7 +6,7 @@ import type { JobState, Queue } from "./api";
 
 export const STATES: [JobState, string][] = [["ready", "Waiting"], ["running", "Running"], ["delayed", "Delayed"], ["retrying", "Retrying"], ["dead", "Dead"]];
 
-/** An awaited group has not had a worker yet. The group is empty if the user may see none. */
+/** `awaited` means that the group has not had a worker yet. `group` is empty if the user may see none of the queue's groups. */
 export interface QueueRow extends Queue, Pick<GroupRow, "members" | "awaited" | "paused" | "oldest_due_ms"> {
   counts: Partial<Record<JobState, number | null>>;
 }

@@ -2,7 +2,9 @@
 import { useState } from "react";
 import { checkJob, DoubtError } from "./check";
 
-/** Returns checkJob() for a form, and a checkbox that overrides its doubt. The checkbox applies only to the value that was doubted. */
+/**
+ * Returns checkJob() for a form, and a checkbox that overrides a DoubtError. The checkbox applies only to the value that caused the error.
+ */
 export function useJobCheck() {
   const [doubted, setDoubted] = useState<string>();
 

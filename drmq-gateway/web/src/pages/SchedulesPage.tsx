@@ -55,7 +55,7 @@ export function SchedulesPage() {
             <DialogButton action="Run now" title={`Run ${s.name}?`} needs={[["write", "topic", s.topic]]} onSubmit={() => changeSchedule(s.name, "run")} onDone={reload}>
               <p>Its message is appended to {s.topic} once more.</p>
             </DialogButton>
-            {/* A user who cannot read the message would replace it with an empty one. */}
+            {/* Edit is hidden from a user who cannot read the message, because saving would replace it with an empty one. */}
             {s.headers && <ActionButton needs={[...needs, ["write", "topic", s.topic]]} onClick={() => edit(s)}>Edit</ActionButton>}
             <DialogButton action={isPaused ? "Resume" : "Pause"} title={`${isPaused ? "Resume" : "Pause"} ${s.name}?`} needs={needs} onSubmit={() => changeSchedule(s.name, isPaused ? "resume" : "pause")} onDone={reload}>
               <p>Occurrences during a pause are skipped.</p>

@@ -3,7 +3,7 @@ import type { FormEvent } from "react";
 import type { MessageQuery } from "../api";
 import { dateTime } from "../format";
 
-/** An offset can be given only for one partition. Give it a key that changes with `start`. */
+/** `hasOffset` needs a single partition. The caller must pass a React key that changes with `start`, so that the fields are reset. */
 export function GoToForm({ start, hasOffset, onGo }: { start: MessageQuery; hasOffset: boolean; onGo: (start: MessageQuery) => void }) {
   function submit(event: FormEvent<HTMLFormElement>) {
     const form = new FormData(event.currentTarget);

@@ -20,7 +20,7 @@ export function filterOf(by: string, term: string): MessageFilter {
   return { header: name.trim(), header_value: value?.trim() };
 }
 
-/** Give it a key that changes with the applied search, so that the box follows Back and links. */
+/** The caller must pass a React key that changes with the applied search, so that the box is reset after Back or a link. */
 export function SearchForm({ search, onSearch }: { search: Search; onSearch: (search: Search) => void }) {
   const [term, setTerm] = useState(search.term);
 
