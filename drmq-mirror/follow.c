@@ -166,7 +166,8 @@ static void describe(struct follower *f, struct mirrored *t, Drmq__Proto__Mirror
         f->mirror->n_left += report->lag;
 }
 
-/* This keeps a queue from being promoted without its dead letters, results or steps. */
+/* Records on the queue that its companion topic @t is not being copied. That keeps the queue from
+ * being promoted without its dead letters, results or steps. */
 static void note_lost_companion(const struct mirrored *t) {
         const char *name = t->mirror->is_native ? companion_origin(t->name) : NULL;
         struct mirrored *queue = name ? topic_of_node(map_find(&t->mirror->topics, name)) : NULL;
@@ -209,7 +210,8 @@ static const struct mirrored *add_uncopied(struct engine *m,
         return late;
 }
 
-/* A promotion that has already chosen its topics could not know of @late, so it is not confirmed. */
+/* Refuses to confirm the promotions that are under way, because they chose their topics before
+ * @late appeared, and would leave it behind. */
 static void refuse_checks(struct follower *f, const struct mirrored *late) {
         (void) snprintf(f->late_problem,
                         sizeof(f->late_problem),

@@ -82,7 +82,7 @@ void group_settings_skip(struct engine *m, const char *name) {
                         g->topic = NULL;
 }
 
-/* Leaves out the settings that Kafka's group configs give. */
+/* Copies the response's settings to @ret, except those that come from Kafka's group configs. */
 static void unpack(const Drmq__Proto__GroupAlterResponse *response,
                    struct stored ret[static DRMQ_GROUP_KEYS]) {
         memset(ret, 0, DRMQ_GROUP_KEYS * sizeof(*ret));

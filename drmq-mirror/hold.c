@@ -266,7 +266,8 @@ static void drop_all(struct engine *m) {
         }
 }
 
-/* Whether the pending snapshot must be kept (H3). It is replaced only for a new promotion that need not wait. */
+/* Whether the pending snapshot must be kept (H3). It is replaced only if a new promotion has been
+ * requested, and can_promote_alone() holds. */
 static bool must_keep(const struct engine *m) {
         bool has_any = false, has_new_check = false;
 
@@ -337,7 +338,8 @@ static int write_snapshot(struct engine *m) {
                         if (!p->is_held || !hold_is_used(m))
                                 continue;
                         p->written_cut = p->cut;
-                        /* After a purge, only the next snapshot makes the target erase the purged bytes. */
+                        /* A topic whose trim was just queued stays behind until the next snapshot.
+                         * After a purge, only that one makes the target erase the purged bytes. */
                         t->is_behind |= p->needs_trim && copy_trim(p, p->held_start);
                 }
                 t->is_behind |= !is_whole;

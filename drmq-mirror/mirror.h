@@ -319,10 +319,12 @@ void hold_list_uncovered(const struct engine *m, struct name_list *ret);
 /* stalls.c */
 /* Call it once in each round. */
 void stalls_update(struct engine *m);
-/* The time without progress, of a topic that the source has. */
+/* Return how long the messages, or the groups, of a topic have made no progress. The topic must
+ * exist in the source. */
 usec_t stalls_of_messages(const struct mirrored *t);
 usec_t stalls_of_groups(const struct mirrored *t);
-/* Returns the problem if one of those is too long, and logs it when it is new. Otherwise NULL. */
+/* If either time is too long, this returns a description of the problem, and logs it if it is new.
+ * Otherwise it returns NULL. */
 const char *stalls_describe(struct mirrored *t);
 
 /* groups.c */

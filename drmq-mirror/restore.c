@@ -52,7 +52,8 @@ void restore_set_retention(const struct engine *m, struct source_topic *t) {
         if ((!m->has_retention && !m->is_copy) || !t->configs ||
             (!is_queue && c != companions + COMPANION_DEAD_LETTERS))
                 return;
-        /* The retention of dead letters is only ever extended. Without one, they have the node's. */
+        /* The retention of a dead-letter topic is only ever extended. If it has no setting of its
+         * own (0), it uses the node's, which only "forever" is sure to extend. */
         if (is_queue || ms == DRMQ_RETENTION_FOREVER || (old_ms > 0 && old_ms < ms))
                 replace_setting(t, POLICY_RETENTION_MS, ms);
         if (m->is_copy) /* R3 */

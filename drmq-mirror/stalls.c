@@ -6,7 +6,7 @@
  *
  *  P1  Only a position that a partition has never reached is progress, so repeated failed attempts do not count.
  *  P2  Partitions with a backlog take turns, and the groups wait for all of them. Progress on any backlog therefore counts
- *      for everything. Partitions that keep up with their source hide nothing.
+ *      for everything. Progress without a backlog does not count, because it could hide a stall.
  */
 
 #include <stdio.h>
@@ -20,7 +20,7 @@
 /* Work that has waited for this long is a backlog. */
 #define BACKLOG_USEC (5 * USEC_PER_SEC)
 
-/* The messages after an open transaction cannot be copied yet. */
+/* Messages after an open transaction do not count as work, because they cannot be copied yet. */
 static bool has_work(const struct pair *p) {
         return p->state != PAIR_COPYING || p->copied < p->source->end_offset;
 }

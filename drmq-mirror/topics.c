@@ -421,8 +421,10 @@ static int alter(struct mirrored *t) {
 
 /* ---- Purged dead letters ---- */
 
-/* A purge deletes the dead-letter topic, and the next letter creates it again. The topics that are deleted with it count
- * too. If the queue is gone as well, the copy is kept like that of any other topic. */
+/* Whether @t is a dead-letter topic that was purged in the source, or a topic that is deleted
+ * together with one. A purge deletes the dead-letter topic, and the next letter creates it again.
+ * If the queue is gone as well, that is no purge, and the copy is kept like that of any other
+ * deleted topic. */
 static bool is_purged(const struct mirrored *t) {
         const struct companion *c =
                 companion_of(t->name, /* ret_origin= */ NULL, /* group= */ NULL);
@@ -436,7 +438,8 @@ static bool is_purged(const struct mirrored *t) {
         return is_ours(queue) && queue->is_same_topic && queue->phase != TOPIC_STOPPED;
 }
 
-/* Letters may have been retried before the purge, so the target must first have those jobs. */
+/* The copy is deleted only when the queue has caught up since the purge. Letters may have been
+ * retried before the purge, and their jobs would otherwise be missing from the target. */
 bool topic_is_purge_due(const struct mirrored *t) {
         return t->purged_usec > 0 && !(t->source && t->source->problem) &&
                placement_of(t)->caught_up_usec > t->purged_usec;
