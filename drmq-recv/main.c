@@ -905,8 +905,9 @@ static int apply_file(struct options *o) {
         return r;
 }
 
-/* A command that does not get the value would acknowledge jobs without doing them. Worse, an empty $1 turns
- * rm -rf "uploads/$1" into the removal of all uploads. */
+/* Checks that the command's use of $1 agrees with --feed. A command that does not get the value
+ * would acknowledge jobs without doing them. Worse, an empty $1 turns `rm -rf "uploads/$1"` into
+ * the removal of all uploads. */
 static int check_argument(void) {
         const struct argument_use use = argument_use_of(arg_share.worker.command);
         const char *feed = arg_file_path ? "\"feed = arg\"" : "--feed=arg";
@@ -1048,7 +1049,8 @@ static int subscribe(drmq_consumer *k) {
                 if (r != 0)
                         return r;
         }
-        /* The consumer's end would be the start of the transaction. */
+        /* If a bound lies beyond the start of an open transaction, the consumer must not stop at
+         * its end, because that end is the start of the transaction. */
         r = arg_until.is_held ? drmq_consumer_set_stop_at_end(k, false) : 0;
         if (r < 0)
                 return connect_error(client, r, "Cannot set up the consumer");

@@ -48,7 +48,8 @@ static bool names_argument(const char *p) {
         return *p && strchr("1@*", *p);
 }
 
-/* Begins after "${". A default or an alternative allows for a missing argument, so its text is not examined. */
+/* Scans an expansion, starting after "${". A form such as ${1:-x} or ${1:+x} works without the
+ * argument, so neither it nor an expansion inside it sets .needs. */
 static void scan_braces(struct scanner *s, struct word *w) {
         const char *p = s->p;
 
@@ -208,7 +209,8 @@ static void scan_commands(struct scanner *s, char closer) {
                                 scan_document(s);
                 } else {
                         scan_word(s, &w, closer);
-                        /* The ")" of a pattern would end the substitution too early. */
+                        /* The scanner gives up at a "case" in parentheses, because it would take
+                         * the ")" of a pattern for the closing one. */
                         if (closer == ')' && place == PLACE_NAME && is_among(&w, "case"))
                                 give_up(s);
                         place = note_word(s, &w, place);

@@ -27,7 +27,7 @@
 struct chunk {
         struct list link;
         size_t n_fields, at, size;
-        /* The fields, and then the lines, which are unsent from @at on. */
+        /* The fields, followed by the lines. The lines from @at on have not been sent yet. */
         char data[] _counted_by_(size);
 };
 

@@ -459,8 +459,9 @@ bool worker_may_await_room(const struct worker_config *config, usec_t since_usec
                                          now_monotonic_usec() - since_usec < config->timeout_usec);
 }
 
-/* The output of @j was rejected by a full topic or disk (-ENOSPC), or the cluster is unavailable. The job keeps its
- * lease, and no other one starts. */
+/* Decides whether to keep waiting after the output of @j could not be stored, because a topic or
+ * disk is full (-ENOSPC) or the cluster is unavailable. During the wait, the job keeps its lease,
+ * and no other job starts. */
 static int await_room(struct worker *w, const struct job *j, int error) {
         const char *what = w->config->to ? "output" : "result";
         const bool is_full = error == -ENOSPC;
@@ -573,8 +574,9 @@ static int forward_empty(struct worker *w, struct job *j) {
         return settled(w, j, report(w, &j->lease, DRMQ_OUTCOME_ACK));
 }
 
-/* The output is stored, so the acknowledgement does not wait for the outlet. The command has done its work, so no
- * error makes it run again. */
+/* Acknowledges the job with its output as the result. This need not wait for the outlet, because
+ * the request itself stores the output. After an error the command is not retried, because it has
+ * done its work. */
 static int ack_with_result(struct worker *w, struct job *j) {
         const struct job_result result = { .value = j->result.data,
                                            .size = j->result.failed ? 0 : j->result.size,
@@ -1089,8 +1091,9 @@ static void worker_check_time_limit(struct worker *w) {
         }
 }
 
-/* A command is not in the terminal's foreground group, so the kernel stops its whole group if it uses the terminal.
- * Nobody would ever continue it. */
+/* Handles a command that a signal has stopped. A command is not in the terminal's foreground
+ * process group, so the kernel stops its whole group if it uses the terminal. Such a command is
+ * ended, because nothing would ever continue it. */
 static void job_on_stop(struct job *j, int signal_number) {
         if (j->is_overdue || (signal_number != SIGTTIN && signal_number != SIGTTOU))
                 return;
@@ -1164,7 +1167,8 @@ static int job_keep_headers(struct job *j, const struct shown *m) {
         return 0;
 }
 
-/* Returns why no attempt could do the job, or NULL. The text follows "the command". */
+/* Returns why the command can never be run for this message, or NULL. The text continues a sentence
+ * that begins with "the command". */
 static const char *why_unfit(const struct worker_config *config, const struct shown *m) {
         for (size_t i = 0; config->keeps_headers && i < m->n_headers; i++)
                 if (memchr(m->headers[i].name, '\0', m->headers[i].n_name))
@@ -1180,7 +1184,8 @@ static const char *why_unfit(const struct worker_config *config, const struct sh
                        : NULL;
 }
 
-/* If the message is unfit for the command, it succeeds without a process. */
+/* Starts the command. If why_unfit() rejects the message, this function succeeds without starting a
+ * process. */
 static int job_spawn(struct worker *w, struct job *j, const struct shown *m, struct attempt a) {
         _cleanup_(fd_closep) int error_fd = -EBADF;
         char position[40];
@@ -1256,7 +1261,8 @@ int worker_start(struct worker *w,
         }
         if (w->config->keeps_headers && m->n_headers > 0 && job_keep_headers(j, m) < 0)
                 return log_oom();
-        /* On a busy machine, the command can run for a while before this process continues. */
+        /* The start time is taken before the spawn, because on a busy machine the command can run
+         * for a while before this process continues. */
         j->spawning_usec = now_monotonic_usec();
         started_ms = now_wall_ms();
         r = job_spawn(w, j, m, a);

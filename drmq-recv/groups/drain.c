@@ -19,7 +19,8 @@
 #define PAUSE_SLOW_MAX_USEC (2 * USEC_PER_SEC)
 /* Time for dead letters to be written, and for busy members to hand over what they have prefetched. */
 #define LINGER_USEC USEC_PER_SEC
-/* A declined job is due within a minute, so it is among the first of those that are retried. */
+/* The search for declined jobs reads at most this many pages. That is enough, because a declined
+ * job is due within a minute, and so is among the first of the retrying jobs. */
 #define DECLINED_PAGES_MAX 10u
 
 void drain_done(struct drain *d) {
@@ -199,7 +200,8 @@ find_declined(struct drain *d, const char *group, const char *topic, enum drmq_j
 int drain_finds_declined(struct drain *d, const char *group, const char *topic) {
         if (!d->has_delayed)
                 return 0;
-        /* The job may have become due since the last check. */
+        /* Ready jobs are searched too, because a declined job may have become due since the last
+         * check. */
         return find_declined(d, group, topic, DRMQ_JOB_RETRYING)
                        ?: find_declined(d, group, topic, DRMQ_JOB_READY);
 }

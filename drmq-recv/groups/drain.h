@@ -40,6 +40,7 @@ int drain_is_idle(struct drain *d, bool keeps_leases);
  * @idle_usec: how long the member has had nothing to do; 0 if it is working. */
 int drain_is_at_end(struct drain *d, usec_t idle_usec);
 
-/* For a worker that may exit: declined jobs are not due, but they would be if their command could be run. Returns 1
- * and logs it if @topic has such a job, 0 if not, or a negative errno as above. */
+/* Call it before a worker exits for lack of due jobs. It looks for jobs that are not due only
+ * because they were declined, as their command cannot be run. Returns 1 and logs it if @topic has
+ * such a job, 0 if not, or a negative errno as above. */
 int drain_finds_declined(struct drain *d, const char *group, const char *topic);

@@ -11,7 +11,8 @@
 #include "cli/group-settings.h"
 #include "cli/interrupt.h"
 
-/* Task workers count each task's attempts themselves, and ask for at least this many for its queue. */
+/* The workers of the task libraries count each task's attempts themselves, and request at least
+ * this many attempts for the queue. */
 constexpr uint32_t TASK_TRIES_MIN = 35;
 
 /* A group, or one of its queues (base/queue-scope.h). */
@@ -48,7 +49,8 @@ static int survey(drmq_client *c, const char *group, const struct drmq_groups_su
 
 int group_options_check_from(drmq_client *c, struct share_config *config, bool is_one_off) {
         const enum drmq_from from = config->topics.from;
-        /* These two say how a new group starts. The others name the messages that this run is to get. */
+        /* "beginning" and "end" only say where a new group starts, so a group that has started gets
+         * a warning. Other values select messages for this run, so ignoring them is an error. */
         const bool is_policy = from == DRMQ_FROM_BEGINNING || from == DRMQ_FROM_END;
         const struct drmq_groups_survey *s;
         const char *topic = nullptr;
@@ -83,7 +85,8 @@ static bool is_same(const struct drmq_group_setting *a, const struct drmq_group_
         return a->value == b->value && a->second == b->second;
 }
 
-/* A change can need the manage right, so a worker requests none that would have no effect. */
+/* Whether the worker's option would change the stored setting. Other changes are not requested,
+ * because a request can need the manage right. */
 static bool would_change(const struct scope *s, enum drmq_group_key key) {
         if (s->wanted[key].value == 0 || s->stored[key].source == DRMQ_GROUP_BY_ADMIN)
                 return false;
@@ -92,7 +95,8 @@ static bool would_change(const struct scope *s, enum drmq_group_key key) {
         return !is_same(s->wanted + key, s->stored + key);
 }
 
-/* A setting of the whole group would still hold, whatever the queue gets. */
+/* Rejects a limit for the queue if the whole group has a different one, because the group's limit
+ * would still apply. */
 static int check_queue_limits(const struct scope *group, const struct scope *queue) {
         char text[GROUP_SETTING_TEXT_MAX];
 
@@ -116,7 +120,9 @@ static int check_queue_limits(const struct scope *group, const struct scope *que
         return 0;
 }
 
-/* A join sets the attempts of its queues. A limit for several topics can be stored only for the whole group. */
+/* Rejects options that would change the settings of other workers. That can happen because a join
+ * sets the attempts of its queues, and a limit for several topics can be stored only for the whole
+ * group. */
 static int
 check_other_workers(drmq_client *c, const struct share_config *config, const struct scope *group) {
         const bool sets_tries = would_change(group, DRMQ_GROUP_TRIES);
@@ -217,7 +223,8 @@ static int set_limits(drmq_client *c, const char *group, const struct scope *s) 
         return r;
 }
 
-/* An administrator's settings are meant to override those of workers, which must keep running. */
+/* Warns of each option that an administrator's setting overrides. That is no error, because an
+ * administrator must be able to override workers without stopping them. */
 static void warn_of_overrides(const struct scope *s) {
         char text[GROUP_SETTING_TEXT_MAX];
 
@@ -263,7 +270,9 @@ int group_options_apply(drmq_client *c,
         r = drmq_group_settings(c, group.name, group.stored, DRMQ_GROUP_KEYS);
         if (r >= 0 && has_queue_limit)
                 r = drmq_group_settings(c, queue.name, queue.stored, DRMQ_GROUP_KEYS);
-        if (r < 0) /* without limits, the join reports any lasting error */
+        /* If no limit is to be stored, the error is ignored, because the join reports it if it
+         * lasts. */
+        if (r < 0)
                 return has_limit ? failed(c, r, "set the limits of", group.name) : 0;
 
         r = check_queue_limits(&group, &queue) ?: check_other_workers(c, config, &group);

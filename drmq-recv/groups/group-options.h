@@ -10,8 +10,9 @@
 
 #include "drmq-recv/groups/share.h"
 
-/* For --from. @is_one_off: the run has an end, so it is not a service that always starts with the same options. It may
- * set config->topics.is_new_group. */
+/* Checks --from, and may set config->topics.is_new_group. @is_one_off: the run has an end.
+ * Otherwise it may be a service that restarts with the same options, so it is normal that its group
+ * has already started. */
 int group_options_check_from(drmq_client *c, struct share_config *config, bool is_one_off);
 /* Stores the limits among @wanted, which is indexed by key and has the value 0 for each option that was not given. */
 int group_options_apply(drmq_client *c,

@@ -95,7 +95,8 @@ static int commit_start(struct lanes *ls, const struct lane *l) {
         return r == -ESTALE || r == -ENXIO || r == -ERANGE ? 0 : r;
 }
 
-/* --from does not skip the messages of a partition that was created during the run, unless it is a time. */
+/* Returns where the lane starts. A partition that was created during the run starts at its
+ * beginning, so that none of its messages is skipped, unless --from is a time. */
 static enum drmq_from lane_from(const struct lanes *ls, const struct lane *l) {
         const struct known_topic *t = ls->topics;
 
@@ -134,7 +135,8 @@ static int lane_check_offset(struct lanes *ls, struct lane *l) {
 
         if (p->offset <= lane_position(ls, l))
                 return 0;
-        /* The consumer's end stops at an open transaction, so the offset may still be valid. */
+        /* The consumer's end stops at an open transaction, so an offset past it may still be valid.
+         * The partition's real end decides. */
         r = drmq_topic_describe(ls->client, p->topic, &t);
         if (r < 0)
                 return r;
@@ -261,13 +263,15 @@ static int subscribe(struct lanes *ls) {
                                          : connect_error(ls->client, r, "Cannot receive");
                         break;
                 }
-                /* The consumer finds a topic by its name, so it may have found a new one (I3). */
+                /* The consumer finds a topic by its name, so it may have subscribed to a new topic
+                 * that has replaced a deleted one (I3). */
                 r = lanes_check_topics(ls);
                 if (r < 0 || (r == 0 && !is_missing))
                         break;
                 (void) usleep(PENDING_RETRY_USEC);
         }
-        if (r < 0) /* its positions must not be committed */
+        /* After an error the consumer is freed, so that its positions cannot be committed. */
+        if (r < 0)
                 ls->consumer = drmq_consumer_free(ls->consumer);
         return r;
 }
@@ -326,7 +330,8 @@ int lanes_assign(struct lanes *ls,
         size_t n_settled;
         int n_new, r;
 
-        /* The deletion of a topic raises the generation, also for a member without partitions. */
+        /* The topics are checked only in a new generation. That is enough, because the deletion of
+         * a topic raises the generation, even for a member without partitions. */
         r = generation != ls->generation ? lanes_check_topics(ls) : 0;
         if (r < 0)
                 return r;

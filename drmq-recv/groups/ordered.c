@@ -432,8 +432,9 @@ static int look_at_topics(struct ordered *o) {
         return 0;
 }
 
-/* Whether the committed offsets @ps of all partitions exist. One that is past the end does not mean that the
- * messages are finished, because the owner of the partition has yet to apply --from. */
+/* Whether none of the committed offsets @ps is past the end of its partition. Such an offset does
+ * not mean that the messages are finished, because the owner of the partition has yet to apply
+ * --from. */
 static int offsets_exist(struct ordered *o, const struct drmq_ordered_partition *ps) {
         const struct drmq_topic_info *t = NULL;
 

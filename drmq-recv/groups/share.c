@@ -245,7 +245,8 @@ static usec_t end_check_usec(const struct share *s) {
         return MAX(usec_add(s->last_usec, s->config->idle_usec), s->drain.due_usec);
 }
 
-/* Returns 1, or an error as drain_is_idle() does. */
+/* Records in s->leaves_declined whether any topic has a declined job. Returns 1, or an error as
+ * drain_is_idle() does. */
 static int check_declined(struct share *s) {
         MAP_FOREACH(&s->subscription.by_name, n) {
                 const int r =

@@ -15,9 +15,9 @@ void last_seek(drmq_client *c,
                uint64_t n,
                usec_t timeout_usec);
 
-/* A group with leases takes one start for all partitions. If that is DRMQ_FROM_LAST, this changes it so that it
- * counts messages. If that is not possible, it logs a warning, or for a group that is known to be new, it logs an
- * error and returns -EINVAL. */
+/* Adapts DRMQ_FROM_LAST for a group with leases, which takes one start for all partitions, so that
+ * the start counts messages. If that is not possible, it logs a warning. For a group that is known
+ * to be new, it logs an error and returns -EINVAL instead. */
 int last_for_leases(drmq_client *c,
                     const char *topic,
                     bool is_new_group,

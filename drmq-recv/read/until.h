@@ -34,8 +34,9 @@ bool until_has_passed(int64_t time_ms);
 
 /* Call it before subscribing. @is_final: ignore the messages that arrive from now on. */
 int until_add_topic(struct until *u, const char *name, bool is_final);
-/* Call it after subscribing from @from_ms. The consumer starts no later than at an open transaction, so it would also
- * return older messages once that has ended. */
+/* Moves the consumer to the first messages at or after @from_ms. Call it after subscribing. The
+ * subscription alone starts no later than at an open transaction, so it would also return older
+ * messages once that transaction has ended. */
 int until_seek_start(struct until *u, const char *name, int64_t from_ms);
 void until_done(struct until *u);
 
