@@ -40,11 +40,12 @@ static const char *field_like(const char *name) {
         return field;
 }
 
-/* A name that is like a known one has only letters, hyphens and underscores, so it is safe to print. */
+/* Writes an error message to @why and returns true if @name resembles a field or an option. Such a
+ * name is safe to print, because it has only letters, hyphens and underscores. */
 static bool
 explain(const char *name, const struct program *program, char why[static MISNAMED_TEXT_MAX]) {
         const char *field = field_like(name);
-        /* HTTP and the outbox have their own name for one option. */
+        /* HTTP and the outbox use the name dedup_until for the option --until-finished. */
         const char *option = is_alike(name, "dedup_until") ? "until-finished" : name;
 
         if (field && !streq(name, field))

@@ -6,14 +6,16 @@
 
 #include "base/alloc.h"
 
-/* Further topics take the place of the last one, and so may be checked again. */
+/* The maximum number of topics that are remembered as prepared. Each further topic replaces the
+ * last entry, so some topics may be checked more than once. */
 constexpr size_t PREPARED_MAX = 4096;
 
 void queues_done(struct queues *q) {
         q->prepared = mem_free(q->prepared);
 }
 
-/* With one partition and no other setting, this needs only the rights of an automatic creation. */
+/* Creates the queue with one partition and no setting but cleanup=acked. That needs only the rights
+ * of an automatic creation. */
 static int create(struct queues *q, drmq_client *c, const char *topic) {
         const struct drmq_topic_setting acked = { DRMQ_SETTING_CLEANUP, DRMQ_CLEANUP_ACKED };
         const struct drmq_node_info *node;
@@ -52,7 +54,9 @@ int queues_prepare(struct queues *q, drmq_client *c, const char *topic) {
         r = drmq_topic_settings(c, topic, settings);
         if (r == -ENOENT) {
                 r = create(q, c, topic);
-                if (r >= 0) /* another sender may have been first */
+                /* The settings are read again, because another sender may have created the topic
+                 * first, with other settings. */
+                if (r >= 0)
                         r = drmq_topic_settings(c, topic, settings);
         }
         if (r < 0)

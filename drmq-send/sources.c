@@ -313,8 +313,8 @@ static int check_origin(const struct source *src, struct sender *s, struct json_
                                src->message.topic);
 }
 
-/* Rejects an object that would be sent without something that it or an option asks for. Return: 0; negative errno,
- * logged. */
+/* Rejects an object if one of its fields, or an option, would be silently ignored. Return: 0;
+ * negative errno, logged. */
 static int check_requests(const struct source *src,
                           struct sender *s,
                           struct json_source *j,
