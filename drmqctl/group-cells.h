@@ -16,7 +16,7 @@ output_members(struct output *o, const struct group_summary *s, bool lacks_membe
                 output_none(o);
 }
 
-/* For a figure that only a lease group has. */
+/* Outputs @n for a lease group, and an empty cell for other groups, which lack the figure. */
 static inline void output_of_leases(struct output *o, const struct group_summary *s, uint64_t n) {
         if (s->kind == GROUP_KIND_LEASES)
                 output_number_if_known(o, s->is_known, n);

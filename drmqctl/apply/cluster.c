@@ -34,7 +34,9 @@ static void add_number(struct plan *p, struct item *section, enum key key, uint6
                 (void) ADD(p, section, key, .number = number, .is_implied = section->is_implied);
 }
 
-/* A new queue shares its ids, so --prune keeps that scope, and an export names the other one. */
+/* Adds a queue's dedup scope to the present state. "topic" is the default for a new queue, so it is
+ * added as implied, which keeps --prune from resetting it. The other scope is added only for an
+ * export, which must name it. */
 static void add_queue_scope(struct plan *p, struct item *topic, uint64_t scope) {
         if (scope == DRMQ_DEDUP_SCOPE_TOPIC ||
             (!p->wanted && !is_internal(KIND_TOPIC, topic->name)))
@@ -177,7 +179,8 @@ static int read_topics(struct plan *p) {
                            KEY_PARTITIONS,
                            .number = topics[i].topic->n_partitions,
                            .is_implied = !is_own);
-                /* A file that names a sender's group makes the declaration an administrator's. */
+                /* A group that only a sender has declared is left out. A file that names it then
+                 * counts as a change, which makes the declaration an administrator's. */
                 if (queue_config_string(topics[i].text, DECLARED_GROUP, group, sizeof(group)) &&
                     !config_text_find(topics[i].text, DECLARED_BY_SENDER))
                         (void) ADD(p, topic, KEY_GROUP, .data = group);

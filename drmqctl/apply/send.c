@@ -96,7 +96,8 @@ static int send_topic(const struct plan *p, const struct change *c, size_t n) {
                         s.items[s.n++] =
                                 (struct drmq_topic_setting){ c[k].item->key - KEY_TOPIC_SETTING,
                                                              new_number(c + k) };
-        /* The scope "user" is no change, but a new queue would not get it by default. */
+        /* The scope "user" does not appear among the changes. It is sent explicitly, because a new
+         * queue would get the scope "topic" by default. */
         if (t->key == KEY_SECTION && scope && scope->number == DRMQ_DEDUP_SCOPE_USER)
                 s.items[s.n++] =
                         (struct drmq_topic_setting){ DRMQ_SETTING_DEDUP_SCOPE, scope->number };

@@ -100,7 +100,8 @@ static int config_show(char **args, size_t n_args, void *userdata) {
 
 /* ---- For all nodes ---- */
 
-/* A node shows a value in its own spelling, such as 1m for 60s. */
+/* Compares two values by meaning, because a node shows a value in its own spelling, such as 1m for
+ * 60s. */
 static bool is_same_value(const char *a, const char *b) {
         uint64_t m, n;
         bool x, y;
@@ -190,7 +191,8 @@ static int config_set(char **args, size_t n_args, void *userdata) {
         is_restricted = restricts_caller(v->client, args[0], args[1]);
         if (streq(args[0], "auth.anonymous") && word_is(args[1], "none"))
                 warn_of_suspended_schedules(v->client, "anonymous");
-        /* Afterwards, this client may not ask the nodes. */
+        /* If the change restricts this client, the nodes are checked first, because the client may
+         * lack the right to query them afterwards. */
         if (is_restricted)
                 status = tell_who_does_not_follow(v->client, args[0], args[1]);
         r = drmq_config_set(v->client, args[0], args[1]);

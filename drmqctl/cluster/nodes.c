@@ -199,7 +199,7 @@ static void list_keys(const struct view *v, char held[static 128]) {
         for (enum key_kind kind = 0; kind < _KEY_KIND_MAX; kind++) {
                 struct rotation_state s;
 
-                /* After an error, the node may hold the key. */
+                /* If the request fails, the key is listed too, because the node may hold it. */
                 if (client_rotate(v->client, (struct rotation_call){ id, kind }, &s) < 0 ||
                     (s.path[0] && (kind != KEY_CA || s.has_issuer)))
                         (void) snprintf(

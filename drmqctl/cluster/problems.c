@@ -14,7 +14,8 @@
 #include "state/groups/leases/attempts.h"
 
 #define NAMED_MAX 20u
-/* The queues of which status asks for the guessed group, with a request for each. */
+/* The maximum number of queues whose guessed group "drmqctl status" looks up, because each needs
+ * its own request. */
 #define GUESSES_ASKED_MAX 1000u
 /* The partitions in which status looks for declined jobs, so that it stays quick. */
 #define SEARCHED_MAX 200u
@@ -65,14 +66,16 @@ static bool guesses_default(drmq_client *c, const char *topic) {
                streq(guess, RESULT_GROUP_DEFAULT);
 }
 
-/* @read has a key for each topic with a group. Its value is true if RESULT_GROUP_DEFAULT is among them. */
+/* Records in @read that @group reads @topic. @read has a key for each topic that has a group, and
+ * the value is true if RESULT_GROUP_DEFAULT is one of the topic's groups. */
 static void note_reader(json_t *read, const char *topic, const char *group) {
         if (!json_is_true(json_object_get(read, topic)))
                 (void) json_object_set_new(
                         read, topic, json_boolean(streq(group, RESULT_GROUP_DEFAULT)));
 }
 
-/* Names the queues with jobs that have no group, or that lack their guessed one. */
+/* Logs the queues that have jobs, and that no group has joined or whose guessed group has not
+ * joined. */
 static int name_unjoined(drmq_client *c, const json_t *read, size_t *n_named) {
         const struct drmq_topic_usage *topics;
         size_t n, n_asked = 0;

@@ -52,7 +52,7 @@ struct source {
 /* A group in all partitions of a topic. */
 struct group_sum {
         struct group_summary of; /* it borrows from the client */
-        double acked;            /* a second */
+        double acked;            /* messages per second */
         double activity; /* messages acknowledged, committed, retried or dead-lettered per second */
 };
 

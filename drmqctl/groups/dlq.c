@@ -121,7 +121,8 @@ static void add_group_name(const char *group, void *userdata) {
                 (void) snprintf(g->first[0] ? g->second : g->first, sizeof(g->first), "%s", group);
 }
 
-/* Dead letters can outlast their group and their topic. Return: 0; negative errno, logged. */
+/* Finds the groups of a topic. Its dead-letter topics are searched too, because they can outlast
+ * both their group and the topic. Return: 0; negative errno, logged. */
 static int find_group_names(drmq_client *c, const char *topic, struct group_names *ret) {
         const struct drmq_topic_info *info;
         struct dead_topic *letters = nullptr;
@@ -202,7 +203,8 @@ int complete_awaited_queue(const struct view *v, char ***args, size_t *n_args) {
         return complete(v, /* may_assume= */ true, args, n_args);
 }
 
-/* Whether the only argument of dlq list is a topic. A group of that name comes first. */
+/* Whether the only argument of dlq list is a topic. If a group has the same name, the argument
+ * means the group. */
 static bool is_only_topic(drmq_client *c, const char *name) {
         struct drmq_topic_info *info;
 
@@ -494,8 +496,8 @@ static int named_compare(const void *key, const struct map_node *n) {
         return CMP(a->partition, b->partition) ?: CMP(a->offset, b->offset);
 }
 
-/* A letter does not contain its job's id, so that comes from the list of dead jobs. If the user may not see the
- * list, the ids are unknown. */
+/* Loads the jobs' ids from the list of dead jobs, because a dead letter does not contain its job's
+ * id. If the user may not see that list, the ids stay unknown. */
 static void load_ids(struct show *s) {
         struct job_list_extras extras = {};
         struct drmq_job_cursor cursor = {};
@@ -540,7 +542,8 @@ static void put_names(const struct show *s, const drmq_message *m) {
         output_text(s->output, task.n > 0 ? run_text_format(task, text, sizeof(text)) : NULL);
 }
 
-/* The fields are those that a node lists for dlq delete, so that both select the same letters. */
+/* Whether the letter matches the filter. Its fields are built as a node lists them for dlq delete,
+ * so that dlq show and dlq delete select the same letters. */
 static bool is_selected(const struct show *s, const drmq_message *m) {
         struct drmq_job job = { .exit_status = -1 };
         char task[RUN_TEXT_MAX + 1];

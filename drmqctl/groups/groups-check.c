@@ -49,7 +49,9 @@ static bool has_topic(const struct check *k, const char *topic) {
         return !k->topic || streq(k->topic, topic);
 }
 
-/* The rights on a queue extend to its dead letters, but not to theirs, which on_dead does not create. */
+/* Whether @topic is a dead-letter topic of this group, which it reads for on_dead. A denied look-up
+ * of that topic's own dead letters is ignored: the rights on a queue do not extend to them, and
+ * on_dead creates none. */
 static bool is_own_dead_topic(const struct check *k, const char *topic) {
         char group[TOPIC_NAME_MAX + 1];
 
@@ -63,7 +65,7 @@ static int count_letters(struct check *k, const struct group_summary *topics_rea
 
         if (!topics)
                 return client_no_memory(k->client);
-        /* The first request frees the topics_read. */
+        /* The names are copied first, because the first request frees @topics_read. */
         for (size_t i = 0; r >= 0 && i < n; i++)
                 if (has_topic(k, topics_read[i].topic) && group_name_is_valid(k->group) &&
                     dead_topic_init_for(topics + i, k->group, topics_read[i].topic) < 0)
@@ -82,7 +84,8 @@ static int count_letters(struct check *k, const struct group_summary *topics_rea
         return r == -EPERM && !arg_limits[DEAD].is_set ? 0 : r;
 }
 
-/* The topic with the fewest workers counts. */
+/* Adds a topic to the group's figures. The number of workers is that of the topic with the
+ * fewest. */
 static void add_topic(struct check *k, const struct group_summary *s) {
         k->values[OLDEST] = MAX(k->values[OLDEST], s->oldest_due_usec);
         k->values[DUE] += s->n_due;

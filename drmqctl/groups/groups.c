@@ -250,7 +250,7 @@ static struct output *group_member_rows(const struct drmq_group_info *infos, siz
         return o;
 }
 
-/* Where it reads alone. */
+/* Returns the rows of the partitions that the group reads as a standalone consumer. */
 static struct output *position_rows(const struct group_overview *g) {
         static const struct output_column columns[] = {
                 { "TOPIC", "topic", OUTPUT_TEXT },      { "PARTITION", "partition", OUTPUT_NUMBER },
@@ -488,7 +488,9 @@ int groups_find_end(const struct view *v,
         uint64_t n_letters = UINT64_MAX;
         int r = 0;
 
-        /* The totals prove nothing if another job has died since the letters were counted, so they are counted again. */
+        /* "done" is inferred from the group's totals and the number of dead letters. That is wrong
+         * if another job has died since the letters were counted, so the search is repeated until
+         * the number stays the same. */
         for (unsigned i = 0; r >= 0 && streq(why.state, "done") && i < END_SEARCHES_MAX; i++) {
                 struct dead_match dead = {};
 
@@ -705,7 +707,8 @@ static int parse_to(enum drmq_from *ret, int64_t *ret_value) {
         return EXIT_USAGE;
 }
 
-/* The brokers would replace an offset that does not exist with the nearest one. Return: 0; negative errno, logged. */
+/* Rejects an offset that does not exist, because the brokers would silently use the nearest one
+ * instead. Return: 0; negative errno, logged. */
 static int
 check_offset(const struct view *v, const char *topic, uint32_t partition, uint64_t offset) {
         const struct drmq_partition_info *p;

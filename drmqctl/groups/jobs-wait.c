@@ -49,7 +49,8 @@ static void limit_requests(const struct wait *w) {
                                        MIN(w->view->timeout_usec, MAX(time_left(w), USEC_PER_SEC)));
 }
 
-/* Lets the leader hold a request until the job has ended, but returns in time for the next notice. */
+/* Waits for the job's end with a long poll. The poll ends after at most ABSENCE_USEC, so that the
+ * caller can print its next notice in time. */
 static int await_job(const struct wait *w, struct drmq_job_id position) {
         const struct job_query job = { .partition = position.partition, .offset = position.offset };
         drmq_operation *op = nullptr;
@@ -346,8 +347,9 @@ static int examine_job(struct wait *w, struct named_job *j, struct outcome *x) {
         return r < 0 ? r : 1;
 }
 
-/* Like examine_job(), whose requests contradict each other if the job is retried or replaced between them. Either
- * moves the job to a higher offset, so an end counts only if the job has the same offset before and after. */
+/* Like examine_job(), but safe against a job that is retried or replaced between that function's
+ * requests, whose responses would then disagree. Both events move the job to a higher offset, so an
+ * end counts only if the job has the same offset before and after. */
 static int poll_job(struct wait *w, struct named_job *j, struct outcome *x) {
         for (;;) {
                 const uint64_t offset = j->position.offset;

@@ -32,7 +32,8 @@ static uint64_t arg_limit;
 #define SHOWN_BYTES 60u
 /* Results that are printed together. */
 #define RESULT_ROWS 1000u
-/* The journal may get the last lines of an attempt after its end, and has another clock. */
+/* The time range for journalctl is extended by this much, because the journal may get an attempt's
+ * last lines after its end, and uses another clock than the history. */
 #define JOURNAL_MARGIN_SECONDS 5u
 #define PLAIN_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.:/@-"
 

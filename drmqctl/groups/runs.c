@@ -137,7 +137,8 @@ show_page(const struct view *v, uint64_t limit, struct run_tail *tail, struct ru
                 return tail && interrupt_count() > 0
                                ? 0
                                : connect_error(v->client, r, "Cannot read the history");
-        /* Each retry by hand begins with attempt 1 again, so a table says which one it was. */
+        /* A manual retry begins with attempt 1 again, so a table gets the column RETRY if any of
+         * its runs belongs to one. */
         memcpy(columns, run_columns, sizeof(columns));
         for (size_t i = 0; i < page->n && view_is_table(v); i++)
                 if (page->runs[i].n_retries > 0)

@@ -111,7 +111,7 @@ add_matches(struct names *names, const char *pattern, const struct drmq_mirror *
                                            pattern);
 }
 
-/* Whether an argument matches the topic, or one of which it is a companion. */
+/* Whether an argument matches @topic or, if @topic is a companion, the topic that it belongs to. */
 static bool is_requested(const char *topic, char **args, size_t n_args) {
         for (; topic; topic = companion_origin(topic))
                 for (size_t i = 0; i < n_args; i++)
@@ -220,7 +220,8 @@ static int mirrors_promote(char **args, size_t n_args, void *userdata) {
                 const size_t n = MIN(names.n - n_done, (size_t) PROMOTE_TOPICS_MAX);
 
                 r = promote_some(v, names.all + n_done, n, may_vanish, o);
-                /* The mirror has deleted a dead-letter topic that was purged in the source. */
+                /* A selected topic can vanish, because the mirror deletes a dead-letter topic that
+                 * was purged in the source. The remaining topics are then selected again, once. */
                 if (r == -ENOENT && may_vanish) {
                         may_vanish = false;
                         while (names.n > n_done)

@@ -400,7 +400,7 @@ static int create(const struct view *v, const char *const *names, size_t n, stru
         return 0;
 }
 
-/* With --if-not-exists, a topic may be other than was asked for. */
+/* With --if-not-exists, this warns if the existing topic differs from the options. */
 static void warn_of_differences(drmq_client *c, const char *name) {
         uint64_t settings[DRMQ_SETTINGS_MAX];
         const struct drmq_topic_info *t;
@@ -718,7 +718,8 @@ static int delete_topic(drmq_client *c,
         return r == -ENOENT ? 0 : MIN(r, 0);
 }
 
-/* Dead-letter topics go first, so that naming one together with its topic needs no --dead-letters. */
+/* Moves dead-letter topics to the front. They are then deleted before their topic, so a command
+ * that names both needs no --dead-letters. */
 static void put_letters_first(char **names, size_t n) {
         char group[TOPIC_NAME_MAX + 1];
 
