@@ -300,7 +300,8 @@ int holds_decode(struct state *s, struct byte_reader *b) {
         return 0;
 }
 
-/* Roles have a section of their own, so that an older program reports a newer format, and not corruption. */
+/* The flags of roles are stored in a checkpoint section of their own, so that an older program
+ * reports a newer format instead of corruption. */
 #define ROLE_FLAGS ((unsigned) _GROUP_FLAGS_ALL & ~(GROUP_OF_SENDER - 1u))
 
 /* Returns the number of groups that have some of these flags, and writes them unless @w is NULL. */

@@ -250,7 +250,7 @@ struct member {
         uint32_t
                 confirms_from; /* an attempt (state/groups/leases/attempts.h); 0: it confirms no starts */
         bool has_departed; /* I2 */
-        /* The leader's: it was leased a message that no replica can read. */
+        /* Only on the leader: this member was leased a message that no replica can read. */
         bool has_met_corruption;
         struct member **owner; /* the leader's: what names it there, NULL once it has gone */
         const void *joining;   /* the leader's: the last request to join that has no answer */
@@ -358,7 +358,9 @@ struct group {
         uint64_t n_acked, n_redelivered, n_dead, n_expired, n_lost;
         struct group_removed removed;    /* by that entry; in no checkpoint */
         struct group_removed unreported; /* the leader's: no member has been told of these */
-        uint64_t corrupt_end;            /* the leader's: after the last corrupt lease; 0: none */
+        /* Only on the leader: the offset after the last leased message that was corrupt; 0 if there
+         * was none. */
+        uint64_t corrupt_end;
         struct list deadlines;           /* the leader's: leases by the time at which they end */
         struct map_node in_delaying;     /* groups.delaying */
         struct list timed;               /* groups.timed */
@@ -419,8 +421,8 @@ struct group *groups_find(const struct groups *gs, uint64_t partition_id, const 
 /* These iterate over the groups of a partition, by name, and return NULL at the end. */
 struct group *groups_first_of(const struct groups *gs, const struct partition *p);
 struct group *group_next_of(const struct group *g);
-/* Makes @g the group that a first worker would create on @p, for reports. It has the id 0, borrows @name, is no part of
- * @gs, and needs no cleanup. */
+/* Initializes @g as the group that a first worker would create on @p, for use in reports. It has
+ * the id 0, borrows @name, is not added to @gs, and needs no cleanup. */
 void group_init_unjoined(struct group *g, struct groups *gs, struct partition *p, const char *name);
 struct group *groups_find_id(const struct groups *gs, uint64_t id);
 struct member *group_find_member(const struct group *g, uint64_t id);

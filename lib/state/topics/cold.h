@@ -41,7 +41,7 @@
 /* The size of a buffer for any key. */
 #define COLD_KEY_MAX 96u
 
-/* Like ADMIN_PARTITION_DROP, except for I6. */
+/* Like ADMIN_PARTITION_DROP, but the partition's cold objects are not erased at once (I6). */
 #define ADMIN_PARTITION_DELETE 204
 #define FEATURE_LEVEL_COLD_DELETE 15u
 
@@ -88,7 +88,7 @@ struct cold_extent {
         bool has_lost;         /* a row is a lost range */
         bool is_abandoned;     /* its partition has been dropped, or does not use it */
         bool has_moved;        /* it is abandoned because another shard has its partition (I7) */
-        bool is_deleted; /* it is abandoned by ADMIN_PARTITION_DELETE, and has nothing to erase */
+        bool is_deleted;       /* abandoned by ADMIN_PARTITION_DELETE, with nothing to erase */
         bool is_partial; /* it also has rows outside its offsets, which are not served */
 };
 
@@ -129,7 +129,7 @@ struct partition_cold {
         struct cold_extent **extents; /* I3; the first ones may be below the first offset */
         size_t n_extents, n_allocated;
         bool is_leaving; /* a split is about to drop the partition */
-        bool is_deleted; /* ADMIN_PARTITION_DELETE is about to */
+        bool is_deleted; /* ADMIN_PARTITION_DELETE is about to drop it */
 };
 
 /* A shard logs a random token before each checkpoint that it uploads, and stores it in the bucket. Two copies of
@@ -143,7 +143,8 @@ struct cold_claim {
 struct cold {
         bool is_used; /* a topic or a partition is tiered, or has been */
         struct map objects, garbage;
-        int64_t erased_ms; /* the last purge, or drop that erases (I6); 0: none */
+        /* The time of the last purge, or of the last drop that erases (I6); 0: none. */
+        int64_t erased_ms;
         struct cold_claim claim;
         uint64_t n_flushes; /* requests for a flush that no leader has completed */
 
@@ -183,7 +184,8 @@ cold_find(const struct partition *p, uint64_t offset, enum pack_key what, uint64
 struct pack_extent cold_extent_to_pack(const struct cold_extent *e);
 
 bool cold_extent_is_live(const struct state *s, const struct cold_extent *e);
-/* Whether it holds a batch that was purged, or that belongs to no partition and may not wait (I6). */
+/* Whether the extent holds a batch that must be erased at once (I6). That is one that was purged,
+ * or one that belongs to no partition, unless a split or ADMIN_PARTITION_DELETE is the cause. */
 bool cold_extent_must_erase(const struct state *s, const struct cold_extent *e);
 
 struct cold_object *cold_object(const struct state *s, uint64_t id);

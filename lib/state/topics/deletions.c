@@ -4,7 +4,7 @@
 #include "state/state.h"
 #include "state/old-levels.h"
 
-/* It is part of the checkpoint's format. */
+/* Do not change this hash, because checkpoints store the times by slot. */
 static unsigned name_slot(const char *name) {
         unsigned hash = 0;
 

@@ -333,7 +333,8 @@ void keys_encode(const struct state *s, struct byte_writer *w) {
 int keys_decode(struct state *s, struct byte_reader *b) {
         const uint64_t n = byte_reader_uleb(b);
 
-        /* The ids of queues can exceed their limit by those that were in flight. */
+        /* The bound allows twice the limit for the ids of queues, because ids that were in flight
+         * can exceed that limit. */
         if (n > (ELEMENTSOF(s->keys.shares) + 2) * KEY_WINDOW_KEYS_MAX)
                 return -EBADMSG;
         for (uint64_t i = 0; i < n; i++) {

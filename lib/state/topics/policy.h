@@ -160,7 +160,8 @@ struct policies {
         uint64_t n_exempt;          /* number of those partitions */
         uint64_t n_deletions;       /* grows with each operation that deletes messages */
         uint64_t n_erasures;        /* grows with each purge and each dropped partition */
-        uint64_t erased_index; /* the last entry that erased data which other entries may repeat */
+        /* The last entry that erased data of which other entries may have copies. */
+        uint64_t erased_index;
         uint64_t compact_all_index; /* the last POLICY_OP_COMPACT */
         uint64_t n_changes;         /* grows with each change to a topic that has or had a policy */
         uint64_t n_horizon_changes; /* grows with each operation that may concern compaction */
@@ -232,7 +233,8 @@ void policy_write_topic(struct byte_writer *w, const char *name, const struct po
 void policy_write_partition(struct byte_writer *w, uint64_t id, const struct policy *p);
 void policy_write_trim(struct byte_writer *w, uint64_t id, uint64_t offset, uint64_t n_bytes);
 void policy_write_purge(struct byte_writer *w, uint64_t id, uint64_t offset);
-/* Follows a purge. It writes nothing below FEATURE_LEVEL_FORGET. */
+/* Writes the operation that removes the ids and error texts of a partition's purged jobs. Call it
+ * after writing the purge. It writes nothing below FEATURE_LEVEL_FORGET. */
 void policy_write_forget(struct byte_writer *w, const struct state *metadata, uint64_t id);
 /* @op: POLICY_OP_ACKED or POLICY_OP_FINISHED. */
 void policy_write_acked(struct byte_writer *w,

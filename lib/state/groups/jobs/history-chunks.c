@@ -355,15 +355,16 @@ static bool has_purged_texts(const struct run_chunk *c, uint64_t end) {
         return false;
 }
 
-/* Adds the records of @from to the end of @t. They can take more space than before, because a text that was stored as a
- * position in a removed one is now written in full. */
+/* Copies the records of @from to the end of @t, without the ids, origins and error texts of those
+ * below @end. The copy can be larger than the original, because a text that was stored as a
+ * reference to a removed one is written in full. */
 static int copy_purged(struct run_stream *t, const struct run_chunk *from, uint64_t end) {
         struct run_chunk *c = nullptr;
         struct run_record r = {};
         struct byte_reader b;
 
         byte_reader_init(&b, from->data, from->size);
-        /* I3: only a corrupt record has larger texts. */
+        /* I3: stop at a record whose texts are too large, which only a corrupt one has. */
         while (run_chunk_next(from, &b, &r) &&
                r.worker.n + r.id.n + r.origin.n + r.error.n <= RECORD_BYTES_MAX / 8 * 7) {
                 if (r.offset < end)
@@ -385,7 +386,8 @@ static int copy_purged(struct run_stream *t, const struct run_chunk *from, uint6
         return 0;
 }
 
-/* Only the last chunk can grow, so each chunk in turn moves to the end, or is copied there. */
+/* Only the last chunk of a stream can grow. To keep their order, each chunk in turn is therefore
+ * moved to the end, or copied there without the purged texts. */
 int run_stream_purge(struct run_stream *t, uint64_t end) {
         size_t n = 0;
 

@@ -25,7 +25,7 @@ void job_id_texts_init(struct job_table *t);
 struct run_text job_id_text_at(const struct job_table *t, uint64_t offset);
 void job_id_text_remove(struct job_ids *x, struct job_table *t, uint64_t offset);
 
-/* Removes the ids of the jobs below @end, unless a retry of the job is not below it. */
+/* Removes the ids of the jobs below @end, except for jobs that have a retry at or after @end. */
 void job_id_texts_purge(struct job_ids *x, uint64_t partition_id, uint64_t end);
 
 /* Adds an item, unless @id is empty. */

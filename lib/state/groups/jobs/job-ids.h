@@ -146,7 +146,7 @@ job_last_offset(const struct groups *gs, uint64_t partition_id, uint64_t offset,
 
 /* ---- Operations ---- */
 
-/* Writes GROUP_OP_JOB_RULES, if @x lacks it. It precedes new records. */
+/* Writes GROUP_OP_JOB_RULES if @x has not applied it yet. Call it before writing new records. */
 void job_write_rules(struct byte_writer *w, const struct job_ids *x);
 /* Writes GROUP_OP_JOB_RECORDS for a job that the same entry appends. @task is not terminated. */
 void job_write_id(struct byte_writer *w,

@@ -18,10 +18,10 @@
 
 /* These numbers are stored. */
 enum group_role {
-        GROUP_ROLE_DECLARED = 0, /* it ends GROUP_ROLE_SENDERS */
+        GROUP_ROLE_DECLARED = 0, /* it revokes GROUP_ROLE_SENDERS */
         GROUP_ROLE_SENDERS = 1,
         GROUP_ROLE_SUCCESSOR = 2,      /* it also takes GROUP_DECIDES_RESULTS */
-        GROUP_ROLE_UNKNOWN_READER = 3, /* it ends GROUP_ROLE_WORKER */
+        GROUP_ROLE_UNKNOWN_READER = 3, /* it revokes GROUP_ROLE_WORKER */
         GROUP_ROLE_WORKER = 4,
         GROUP_ROLE_WATCHER = 5,
         _GROUP_ROLE_MAX,

@@ -35,7 +35,8 @@ void group_write_confirms(struct byte_writer *w,
 void group_write_begin(struct byte_writer *w, const struct group_settle *q);
 /* Sets GROUP_NO_BREAKER. */
 void group_write_no_breaker(struct byte_writer *w, uint64_t group_id);
-/* Counts @n messages as redelivered that a consumer has received again under the same token. */
+/* group_write_repeats() counts @n messages as redelivered, after a consumer has received them again
+ * under the same token. It needs this feature level. */
 #define FEATURE_LEVEL_REPEATS 15u
 void group_write_repeats(struct byte_writer *w, uint64_t group_id, uint64_t n);
 

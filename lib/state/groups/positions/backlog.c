@@ -131,7 +131,8 @@ int expiring_decode(struct state *s, struct byte_reader *b) {
         return 0;
 }
 
-/* Each replica knows the ends since its own restart, so all begin again at the next offset. */
+/* Until this operation, each replica knows only the ends since its own restart. All therefore
+ * discard them and begin at the next offset, so that they agree from here on. */
 int policy_apply_keep_ends(struct state *s, struct operation *op) {
         if (s->policies.keeps_ends)
                 return 0;
@@ -151,8 +152,9 @@ static int ensure_ends(struct expiring *e) {
         return e->ended ? 0 : -ENOMEM;
 }
 
-/* Returns the lowest offset whose end can still matter. It never decreases, so a replica that has more offsets
- * below it writes the same checkpoints. The partition must have a range. */
+/* Returns the lowest offset whose end can still matter. It never decreases, so a replica that still
+ * remembers ends below it writes the same checkpoints as the others. The partition must have an
+ * expiring range. */
 static uint64_t ends_base(const struct partition *p) {
         const struct expiring *e = &p->policy.expiring;
         const uint64_t oldest = p->next_offset - MIN(p->next_offset, EXPIRING_OFFSETS_MAX);
