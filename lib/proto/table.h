@@ -34,7 +34,8 @@ struct known_id {
 };
 static_assert(sizeof(struct known_id) == 24, "layout");
 
-/* All but the first have the hash of a stored id instead of a struct job_key. */
+/* All kinds but JOB_ID_UNFINISHED identify the id by the hash of its stored key instead of by a
+ * struct job_key. */
 enum job_id_kind {
         JOB_ID_UNFINISHED,
         JOB_ID_STORED, /* any message with the id; the request's partition is where one is expected */
