@@ -31,9 +31,10 @@ int placing_settle(struct placing *p);
 /* Returns the seed of shard @parent if its child is missing or has no entries, or NULL. */
 const struct seed *placing_needed_seed(const struct placing *p, uint64_t parent);
 
-/* Changes the directory @path, whose lock the caller holds. @datadir: the same, or NULL if it is not a node's yet.
- * @shards: those that it has, ascending; the children that are made are inserted. It first settles pruned replicas
- * (pruned.h). Return: 0; a negative errno. */
+/* Changes the directory @path, whose lock the caller holds. @datadir is that directory, or NULL if
+ * it does not belong to a node yet. @shards lists its shards in ascending order, and the children
+ * that are created are inserted. Pruned replicas are made ordinary ones first (pruned.h).
+ * Return: 0; a negative errno. */
 int placing_settle_directory(struct io *io,
                              const char *path,
                              struct datadir *datadir,

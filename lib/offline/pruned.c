@@ -8,7 +8,7 @@
 #include "log/store/store.h"
 #include "offline/recover.h"
 
-/* The offset up to which the state can learn of evictions. */
+/* Returns the offset up to which the store's evictions can be recorded in the state. */
 static uint64_t cold_end(const struct store *store, const struct partition *p) {
         return MAX(p->cold.cold_offset,
                    MIN(store_evicted_offset(store, p->id), partition_stable_offset(p)));
@@ -126,7 +126,7 @@ int pruned_settle(struct io *io,
                 if (r < 0)
                         return r;
         }
-        policy_write_enable(&w); /* a store needs it */
+        policy_write_enable(&w); /* a shard with a store must have policies enabled */
         r = write_evictions(store, s, catalog, &w) ?: byte_writer_result(&w);
         if (r >= 0)
                 r = recover_append(io, path, shard, s->time_ms, &w);

@@ -17,7 +17,7 @@ struct catalog;
 struct state;
 struct store;
 
-/* I2. It follows "Shard N ". */
+/* I2. The text of the warning, which the caller prints after "Shard N ". */
 #define PRUNED_WARNING                                                                                       \
         "was catching up on a full disk, so it lacks messages that its leader had deleted, compacted away, " \
         "moved to cold storage, or moved to another shard. Use another node's data if you can"

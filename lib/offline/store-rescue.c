@@ -9,8 +9,9 @@
 #include "base/map.h"
 #include "offline/store-walk.h"
 
-/* Of two packs with the same partition, the one that sorts first is used. That is the replacement, which covers more
- * entries or has fewer bytes, unless the replacement is one of several and others may be missing. */
+/* Of two packs with the same partition, the one that sorts first is used. Normally that is the
+ * replacement, which covers more entries or has fewer bytes. If the replacement is one of several
+ * siblings, the old pack sorts first, because the other siblings may be missing. */
 static int compare_infos(const void *a, const void *b) {
         const struct pack_info *x = a, *y = b;
 
@@ -50,7 +51,8 @@ static int read_trailers(
         return 0;
 }
 
-/* Whether the @n packs from @all on, which have one range, are a part of the result of a merge that did not finish. */
+/* Whether the @n packs from @all on, which have the same range of entries, are the incomplete
+ * result of a merge that did not finish. */
 static bool
 is_unfinished_merge(const struct pack_info *all, size_t n, const struct pack_info *end) {
         bool lacks_packs = false, has_last = false;
@@ -95,7 +97,8 @@ static int add_pack(struct store *s, size_t n_siblings, struct pack *p) {
         return r;
 }
 
-/* An unreadable pack may be a leftover whose segment has been unlinked, so the readable ones are added first. */
+/* Adds the readable packs first, because an unreadable one may be a leftover whose segment has been
+ * unlinked, and must not displace its replacement. */
 static int add_stretch(
         struct io *io, const char *dir, const struct pack_info *all, size_t n, struct store *s) {
         const size_t at = s->n_packs;

@@ -350,7 +350,8 @@ static int restart_if_replaced(struct store_walk *w) {
         return r < 0 ? r : 1;
 }
 
-/* The sources share the memory in proportion to their batches. Return: 1; 0 no stretch is left. */
+/* Opens the packs of the next stretch, and divides the memory among them in proportion to the size
+ * of their batches. Return: 1; 0 no stretch is left; an error. */
 static int next_stretch(struct store_walk *w) {
         const size_t first = w->next_pack;
         uint64_t n_bytes = 1;

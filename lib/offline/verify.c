@@ -1346,7 +1346,9 @@ static int verify_segments(struct shard_verify *s, const struct store *store) {
                 if (r < 0)
                         return r;
         }
-        if (store->pruned_index == 0) /* or only a later entry shows which partitions exist */
+        /* Gaps are not reported for a pruned store, because only entries that the log lacks would
+         * show which partitions exist. */
+        if (store->pruned_index == 0)
                 report_gaps(s);
         /* Checkpoints are of what is synced: a start refuses such a log. */
         if (s->next_index <= s->checkpoint_index)
