@@ -213,7 +213,8 @@ bool io_loop_has_more(const struct io_loop *l) {
 int io_loop_serve(struct io_loop *l) {
         int r = 0;
 
-        /* A client's loop is different: its callbacks run the program's code, which can take any time. */
+        /* The clocks are held only in this loop. In a client's loop, callbacks run the program's
+         * own code, which can take any amount of time. */
         io_hold_clocks(true);
         while (!l->is_exiting && r >= 0)
                 r = io_loop_run(l, USEC_INFINITY);
