@@ -3,9 +3,11 @@
 
 #include "base/alloc.h"
 
-/* Around tiny pieces, a gap is also limited by their size. */
+/* A gap before a piece is read through only if it is at most this many times the size of the
+ * piece. */
 #define GAP_FACTOR ((size_t) 12)
-/* The window stays in the processor's cache while its pieces are copied. */
+/* The size of one read. It is small enough to stay in the processor's cache while its pieces are
+ * copied out. */
 #define WINDOW_BYTES ((size_t) 128 << 10)
 #define PREFETCH_BYTES 1024u
 #define CACHE_LINE_BYTES 64u
@@ -13,7 +15,8 @@
 #define DIGIT_BITS 9u
 #define LOWEST_BIT 5u
 
-/* This is a radix sort like radix_sort(), which takes several times as long because it does not know the type. */
+/* This is a radix sort. It does not use radix_sort(), which takes several times as long because it
+ * does not know the type of the elements. */
 int gather_sort(struct gather_piece *pieces, size_t n) {
         _cleanup_(mem_freep) struct gather_piece *spare = new (struct gather_piece, n);
         struct gather_piece *from = pieces, *to = spare;
@@ -67,7 +70,8 @@ static size_t count_near(const struct gather *g, size_t *ret_bytes) {
 
 static void copy_out(const struct gather_piece *pieces, size_t n, const uint8_t *window) {
         for (const struct gather_piece *p = pieces; p < pieces + n; p++) {
-                /* The processor cannot predict the jumps between the destinations. */
+                /* Prefetch the next destination, because the processor cannot predict the jumps
+                 * between them. */
                 for (size_t at = 0; p + 1 < pieces + n && at < MIN(p[1].n_bytes, PREFETCH_BYTES);
                      at += CACHE_LINE_BYTES)
                         __builtin_prefetch(p[1].to + at, /* rw= */ 1);

@@ -417,7 +417,8 @@ struct shard_log_stats {
 };
 void shard_log_stats(const struct shard_log *l, struct shard_log_stats *ret);
 bool shard_log_is_below_reserve(const struct shard_log *l);
-/* Returns true if the commit journal has nothing that was written up to @usec. Otherwise it starts to remove the file. */
+/* Returns true if the commit journal holds nothing that was written up to @usec. Otherwise, it
+ * starts to remove the journal's file, and returns false. */
 bool shard_log_clear_journal(struct shard_log *l, usec_t usec);
 /* As the statistics have it, which take longer the longer the log is. */
 uint64_t shard_log_bytes_since_open(const struct shard_log *l);

@@ -11,7 +11,7 @@
 
 struct log_read;
 
-/* With smaller batches, a request for their block would cost more than it saves. */
+/* Blocks are not loaded around smaller batches, because that would cost more than it saves. */
 static constexpr size_t AROUND_BATCH_BYTES_MIN = HUGE_PAGE_BYTES / 4;
 
 /* Lets the read load the blocks around its batches, if it runs in a job. Call it before that. */

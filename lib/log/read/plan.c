@@ -70,7 +70,8 @@ static bool is_next(const struct log_read_slice *s, struct batch_place place, ui
                s->base_offset + (uint32_t) v.last_offset_delta >= offset;
 }
 
-/* G3. The result takes over the array of slices, and overwrites those that have been verified. */
+/* G3. Moves the plan's batches into its result. The result takes over the array of slices, and
+ * reuses it in place as each batch is verified. */
 static void plan_finish(struct read_plan *p) {
         struct read_result *result = p->result;
         const struct log_read_slice *planned = p->slices;

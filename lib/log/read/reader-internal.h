@@ -60,7 +60,7 @@ struct log_read {
         struct row_miss miss;
 };
 
-/* Whether a partition with this first point begins before the key. */
+/* Whether a partition whose first index point is @p begins before the key of the read. */
 static inline bool begins_before(const struct log_read *r, const struct index_point *p) {
         return r->what == INDEX_KEY_OFFSET ? p->offset <= r->key
                                            : p->append_time_ms < (int64_t) r->key;

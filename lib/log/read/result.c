@@ -26,7 +26,8 @@ static void describe(struct log_read_slice *s) {
         s->is_plain = is_plain(s);
 }
 
-/* Leaves the window. Return: 0; -ENOMEM. */
+/* Called when the read leaves a window. Its batches keep sharing it if they fill at least half of
+ * it, and are otherwise copied out. Return: 0; -ENOMEM. */
 static int settle(struct read_result *result, bool is_last) {
         const size_t window_bytes = result->slices[result->n_settled].batch.buf->capacity;
         size_t n_bytes = 0;

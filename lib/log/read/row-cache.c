@@ -250,7 +250,8 @@ static const struct row_extent *find_extent(const struct shard_log *l,
         if (!c || list_is_empty(&c->tables))
                 return NULL;
 
-        /* The partitions of a fetch are usually in the same segment. */
+        /* Try the segment of the last search first, because the partitions of a fetch are usually
+         * in the same one. */
         *ret_segment = c->found_segment;
         if (*ret_segment < l->n_segments && l->segments[*ret_segment]->rows) {
                 e = extent_of(map_find_le(&l->segments[*ret_segment]->rows->extents, &key),

@@ -97,7 +97,9 @@ take_row(struct reading *g, struct pack *p, struct pack_cursor *c, const struct 
                 c->ahead_bytes = MIN(c->ahead_bytes,
                                      2 * (g->end_offset - row->base_offset) * row->n_bytes /
                                              (row->next_offset - row->base_offset));
-        /* A sorted pack has no other batches in between. pack_cursor_batch() reports a file that cannot be opened. */
+        /* Load around the batch only in a former segment, because a sorted pack has no batches of
+         * other partitions in between. A failure to open the file is ignored here, because
+         * pack_cursor_batch() reports it. */
         if (q->loads_around && p->info.has_segment && row->n_bytes >= AROUND_BATCH_BYTES_MIN &&
             row->n_bytes <= ENTRY_BYTES_MAX &&
             (c->data_file || io_open(c->io, p->data_path, IO_OPEN_READ, &c->data_file) >= 0))

@@ -35,7 +35,7 @@
 #define READ_BYTES_MAX (UINT64_C(4) << 20)
 /* Where fewer messages than this are wanted, no more is read ahead than they are likely to take. */
 #define READ_FEW 4096u
-/* A run in a job ends once it has read so much, if it has something. */
+/* A run in a job ends once it has read this much, if it has found anything. */
 #define JOB_BYTES_MAX (UINT64_C(64) << 20)
 /* A partition is sparse until its batches span DENSE_BYTES_MIN without a gap of GAP_BYTES. */
 #define GAP_BYTES 4096u
@@ -628,7 +628,9 @@ static void note_cost(struct walk *w, uint64_t pos, uint64_t n_bytes) {
         m->cost_bytes = w->cursor.n_bytes_read + w->cursor.n_parts_read * CALL_BYTES;
 }
 
-/* The length of the next entry is not known yet. The last segment may be open, and a small write must not dirty a huge page. */
+/* Loads the blocks for the next READ_BYTES_MAX, because the length of the next entry is not known
+ * yet. The last segment is skipped because it may be open, and a small write to it would then dirty
+ * a whole huge page. */
 static void load_around(struct walk *w) {
         const struct segment_cursor *c = &w->cursor;
         const uint64_t end = MIN(c->pos + READ_BYTES_MAX, c->end_pos);
@@ -728,7 +730,8 @@ static int run_stretches(struct walk *w) {
                         if (k == 0) {
                                 begin_segment(w, w->segment_i + 1, SEGMENT_HEADER_BYTES);
                                 if (w->may_block || w->read->segments[w->segment_i].is_known)
-                                        w->stretch_end = SEGMENT_HEADER_BYTES; /* points first */
+                                        /* Consult the index before walking the new segment. */
+                                        w->stretch_end = SEGMENT_HEADER_BYTES;
                                 if (w->result->n_slices > 0)
                                         note_position(w, SEGMENT_HEADER_BYTES);
                         } else if (w->result->n_slices > 0)
@@ -799,7 +802,8 @@ static int run_once(struct walk *w) {
                 if (k < 0)
                         return k;
                 begin_segment(w, i, SEGMENT_HEADER_BYTES);
-                w->stretch_end = SEGMENT_HEADER_BYTES; /* points first */
+                /* Consult the index before walking the new segment. */
+                w->stretch_end = SEGMENT_HEADER_BYTES;
         }
 
         k = run_stretches(w);

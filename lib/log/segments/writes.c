@@ -1032,8 +1032,10 @@ void writes_done(struct shard_log *l) {
 
 /* ---- What is asked of it ---- */
 
-/* The last quarter of the reserve is for the cleaner, and for the entries that delete messages or end a transaction.
- * The free space was measured before the last step of zeroing, so @n_steps of them are added. */
+/* Returns the free space that the entries of workers must leave. That is the last quarter of the
+ * reserve, which is for the cleaner and for entries that delete messages or end a transaction.
+ * @n_steps steps of zeroing are added, because the free space was measured before the last such
+ * step. */
 static uint64_t floor_bytes(const struct shard_log *l, unsigned n_steps) {
         return zero_reserve(l) / 4 + n_steps * MIN(zero_reserve(l) / 8, ZERO_STEP_BYTES_MIN);
 }
@@ -1041,7 +1043,8 @@ static uint64_t floor_bytes(const struct shard_log *l, unsigned n_steps) {
 bool shard_log_has_room(const struct shard_log *l, enum room room, uint64_t n) {
         static const unsigned eighths_kept[_ROOM_MAX] = { [ROOM_OUTPUT] = 7, [ROOM_DRAIN] = 5 };
 
-        /* A leader on another node learns of it late, so this is reported a step earlier than takes_floor(). */
+        /* The lack of room for leases is reported one step before takes_floor() rejects them,
+         * because a leader on another node learns of it late. */
         if (room == ROOM_LEASES)
                 return !l->has_taken_reserve || l->free_bytes >= floor_bytes(l, 2);
         return !l->is_below_reserve ||
@@ -1049,8 +1052,9 @@ bool shard_log_has_room(const struct shard_log *l, enum room room, uint64_t n) {
                 l->free_bytes > zero_reserve(l) / 8 * eighths_kept[room] + l->pending_bytes + n);
 }
 
-/* Workers may fill the space that was zeroed before the disk became full, but not the segments that the cleaner opens
- * below the floor. */
+/* Whether an entry of workers must be rejected to protect floor_bytes(). Workers may fill the space
+ * that was zeroed before the disk became full, but not the segments that the cleaner opens below
+ * that floor. */
 static bool takes_floor(const struct shard_log *l, const struct entry *e, size_t n) {
         return l->is_below_reserve && entry_is_for_workers(e) &&
                l->free_bytes < floor_bytes(l, 1) &&
@@ -1058,16 +1062,20 @@ static bool takes_floor(const struct shard_log *l, const struct entry *e, size_t
                 !has_zeroed_room(l, /* has_messages= */ false, n, /* is_accepted= */ false));
 }
 
-/* An entry that a follower rejects keeps it from any purge that follows. It therefore takes the entries of workers down to
- * half of the floor, or of what was free when it asked the leader to stop them. It always fills the step that it zeroed then. */
+/* Like takes_floor(), for an entry from the leader. A follower is more lenient, because a rejected
+ * entry keeps it from applying any later purge. It accepts the entries of workers down to half of
+ * the floor, or to half of the space that was free when it asked the leader to stop them, if that
+ * is less. It always fills the step that it zeroed at that time. */
 static bool follower_takes_floor(const struct shard_log *l, const struct entry *e) {
         return l->has_taken_reserve && entry_is_for_workers(e) &&
                l->free_bytes < MIN(floor_bytes(l, 0), l->stop_free_bytes) / 2 &&
                l->free_bytes + ZERO_STEP_BYTES_MIN / 2 * 3 < l->stop_free_bytes;
 }
 
-/* If senders could fill the space that was zeroed for workers or the cleaner, they would use up the reserve step by step.
- * So would the outputs of jobs. Those that free more than they take may go on down to the floor. */
+/* Whether an entry with messages must be rejected although zeroed space is left. That space was
+ * zeroed for workers or the cleaner, and if senders or the outputs of jobs could fill it, they
+ * would use up the reserve step by step. Outputs that free more space than they take (ROOM_DRAIN)
+ * may continue down to the floor. */
 static bool
 takes_reserved_room(const struct shard_log *l, const struct entry *e, enum room room, size_t n) {
         return l->has_taken_reserve && entry_has_messages(e) &&

@@ -92,7 +92,8 @@ static int run_zero(struct io_job *job) {
         if (z->makes) {
                 r = (z->allocates ? segment_allocate_file
                                   : segment_make_file)(job->io, z->path, z->to_pos, &z->made);
-                /* The unfinished file has taken the last blocks, and the cleaner needs them. */
+                /* On a full disk, sync the removal of the unfinished file, because it has taken the
+                 * last free blocks, and the cleaner needs them. */
                 if ((r == -ENOSPC || r == -EDQUOT) && io_sync_dir(job->io, z->dir) == -EIO)
                         return -EIO;
                 return r;

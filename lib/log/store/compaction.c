@@ -55,7 +55,8 @@ struct compaction {
         size_t n_mapped;      /* parts */
         uint64_t offset;      /* where reading continues, in that part or in the extent below */
         uint64_t swept_index; /* the packs that end at or before this entry are done */
-        uint64_t done_ids[2 * PACK_SLOTS]; /* I5: of the stretch after that entry */
+        /* I5: the finished packs of the stretch that follows swept_index. */
+        uint64_t done_ids[2 * PACK_SLOTS];
         size_t n_done;
         uint64_t pack_id;  /* of the pack that is being searched or is to be rewritten */
         size_t n_searched; /* extents of that pack */
@@ -393,7 +394,8 @@ search_row(struct compaction *c, struct pack_cursor *cursor, const struct pack_r
         return 0;
 }
 
-/* If the list is full, it starts over, and some packs are searched again. */
+/* If the list is full, it is emptied. That is harmless, because the forgotten packs are only
+ * searched again. */
 static void mark_done(struct compaction *c, const struct pack *p) {
         c->n_done %= ELEMENTSOF(c->done_ids);
         c->done_ids[c->n_done++] = p->info.id;
@@ -559,7 +561,8 @@ int compaction_step(struct compaction *c, uint64_t *io_bytes) {
         int r;
 
         if (c->rewrite && !c->has_checked_space && !has_space(c)) {
-                /* The packs that this task has replaced are freed only after it. */
+                /* End the task, because the packs that it has replaced are freed only afterwards,
+                 * which may make room for this one. */
                 c->is_yielding = true;
                 return c->n_rewrites > 0 ? 0 : -ENOSPC;
         }
@@ -574,7 +577,8 @@ int compaction_step(struct compaction *c, uint64_t *io_bytes) {
         return !c->is_yielding;
 }
 
-/* @old: the pack that was rewritten, or NULL at the end of the pass. */
+/* Records the progress of the partitions in @next. @old is the pack that was rewritten, or NULL at
+ * the end of the pass. */
 static int record_progress(const struct compaction *c, const struct pack *old, struct store *next) {
         for (const struct part *p = c->parts; p < c->parts + c->n_parts; p++) {
                 const struct pack_extent *e = old ? pack_extent(old, p->before.id) : NULL;

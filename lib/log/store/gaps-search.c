@@ -6,7 +6,7 @@
 #include "batch/filter.h"
 #include "log/store/store-rewrite.h"
 
-/* A result ends with the batch that brings it to this many gaps, which take 4 MiB. */
+/* A search stops after the batch with which its result reaches this many gaps. They take 4 MiB. */
 constexpr size_t GAPS_MAX = 1U << 18U;
 
 struct gap_search {
@@ -67,7 +67,8 @@ static struct store_rule *current(struct gap_search *g) {
         return g->result.rules + g->result.n_rules - 1;
 }
 
-/* The leader has the offsets from @first up to @end, and none between the last such range and this one. */
+/* Notes that the leader has the offsets from @first up to @end. Those between the previous such
+ * range and @first become a gap. */
 static int keep(struct gap_search *g, uint64_t first, uint64_t end) {
         struct store_rule *rule = current(g);
         const int r = store_rules_add_range(
@@ -95,7 +96,8 @@ static int search_row(struct gap_search *g, struct pack_cursor *c, const struct 
                 r = batch_view_init(batch, row->n_bytes, &v);
         if (r < 0)
                 return r;
-        /* Compaction does not divide these batches. */
+        /* A control batch, or one that cannot be decoded, is kept whole, because compaction does
+         * not divide those either. */
         r = batch_is_control(&v) ? -EBADMSG : batch_iterator_init_checked(&it, &v, g->codecs);
         if (r == -EBADMSG)
                 return keep(g, row->base_offset, row->next_offset);

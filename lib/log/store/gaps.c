@@ -5,7 +5,8 @@
 #include "base/alloc.h"
 #include "batch/filter.h"
 
-/* With the leader's deletions, the response must fit into a frame. */
+/* The most partitions in one question, so that the response fits into a frame together with the
+ * leader's deletions. */
 constexpr size_t ASKED_PARTITIONS_MAX = 1U << 15U;
 
 struct gap_removal {
@@ -22,7 +23,8 @@ static bool has_ended(const struct store *s, const struct store_partition *p) {
         return store_find(s, p->id, p->compared_end) == s->n_packs;
 }
 
-/* No message that the round has passed is superseded by one below this offset. */
+/* Returns the offset up to which the round has caught up with the leader's compaction. No message
+ * that the round has passed is superseded by a message below that offset. */
 static uint64_t round_offset(const struct store_partition *p) {
         return MAX(p->compacted_offset, p->has_skipped ? 0 : p->current_offset);
 }
@@ -58,7 +60,8 @@ static struct place next_place(const struct store *s, const struct store_rule *l
         return x;
 }
 
-/* Repeated rounds go last, or a topic that is compacted often would starve the others. */
+/* Returns the position of the next pack to compare, or n_packs. Repeated rounds go last, because a
+ * topic that is compacted often would otherwise starve the others. */
 static size_t next_pack(const struct store *s, const struct store_rules *leader) {
         size_t at[2] = { s->n_packs, s->n_packs };
 
@@ -70,7 +73,8 @@ static size_t next_pack(const struct store *s, const struct store_rules *leader)
         return at[false] < s->n_packs ? at[false] : at[true];
 }
 
-/* The offsets that are to be compared next, if they are in the pack at position @at. Otherwise it is empty. */
+/* Returns the offsets of the partition that are to be compared next. The range is empty unless they
+ * are in the pack at position @at. */
 static struct store_range
 next_range(const struct store *s, const struct store_rule *leader, size_t at) {
         const struct pack_extent *e = pack_extent(s->packs[at], leader->partition_id);
@@ -112,7 +116,8 @@ static uint64_t count_gone(const struct gap_removal *x,
         return first < end ? store_rules_count_dead(&x->gaps, rule->partition_id, first, end) : 0;
 }
 
-/* Limits a rule to the offsets that are due, because the store may have changed since the question. */
+/* Limits @rule to the offsets that are to be compared now, because the store may have changed since
+ * the question was sent. Returns false if none are left. */
 static bool take_rule(struct gap_removal *x, const struct store *s, struct store_rule *rule) {
         const struct store_range due = next_range(s, rule, x->at);
         const struct pack_extent *e = pack_extent(s->packs[x->at], rule->partition_id);
@@ -238,7 +243,7 @@ int gap_removal_record(const struct gap_removal *x, struct store *next) {
                         MAX(p->compacted_offset, MIN(round_offset(p), p->compared_end));
                 p->tombstone_offset =
                         MAX(p->tombstone_offset, MIN(g->tombstone_offset, p->compared_end));
-                p->n_mixes++; /* a compaction that has begun is out of date */
+                p->n_mixes++; /* invalidates a compaction that has begun */
         }
         return 0;
 }

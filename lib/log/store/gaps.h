@@ -22,8 +22,9 @@
 
 #include "log/store/store-rules.h"
 
-/* No message of the partition in @s is superseded by one below the returned offset. After a round, that may be beyond
- * the end of the store, and then counts only for a mix with packs that were compacted as far. */
+/* Returns an offset such that no message of the partition in @s is superseded by a message below
+ * it. After a round, it may be beyond the end of the store. Such an offset counts only if the store
+ * is mixed with packs that were compacted as far. */
 uint64_t gaps_current_offset(const struct store *s, const struct store_partition *p);
 
 /* ---- On the leader ---- */

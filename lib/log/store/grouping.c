@@ -17,12 +17,13 @@
 #define MANY_TOPICS 1024u
 #define GROUPS_OF_MANY_TOPICS 4u
 
-/* Joining two groups costs the number of their members, and these amounts for what differs. */
+/* The cost of joining two groups is the number of their members, plus these amounts if their
+ * lifetimes, sizes or kinds differ. */
 #define COST_LARGE_MEMBER                                                                          \
         8u /* instead of 1, so that small topics do not crowd large ones together */
 #define COST_LIFETIME 2u
 #define COST_SIZE 8u
-#define COST_LARGE 1000u /* from here on, I2 is broken */
+#define COST_LARGE 1000u /* a join that costs this much violates I2 */
 #define COST_KIND 2000u
 
 enum size {

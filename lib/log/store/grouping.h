@@ -50,8 +50,8 @@ struct grouping {
 
 struct grouping_limits {
         uint64_t all_bytes; /* of the stretch, if the items are only a part of it; otherwise 0 */
-        unsigned n_wanted;  /* there are more groups only for I2, … */
-        unsigned n_max;     /* …and never more than this, which is at most PACK_SLOTS */
+        unsigned n_wanted;  /* exceeded only if I2 needs more groups */
+        unsigned n_max;     /* never exceeded; at most PACK_SLOTS */
 };
 
 #define GROUPING_WIDE ((struct grouping_limits){ .n_wanted = PACK_SLOTS, .n_max = PACK_SLOTS })

@@ -2,7 +2,8 @@
 /* The facts about a pack that only the manifest stores: struct pack_notes in log/store/pack.h. */
 #include "log/store/pack.h"
 
-/* No partition has this id. The manifest stores has_texts as a span of it, which a reader may take for an ordinary one. */
+/* The manifest stores has_texts as an additional span of this id. No partition has the id, so it
+ * does no harm if a reader takes that span for an ordinary one. */
 static constexpr uint64_t TEXTS_ID = UINT64_MAX;
 
 static uint64_t gap_after(const struct pack_span *s) {

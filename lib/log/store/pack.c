@@ -14,7 +14,8 @@
 
 #define PACK_MAGIC UINT32_C(0x4b505244) /* "DRPK" */
 #define PACK_VERSION 1u
-/* The pack has a slot. Older releases must reject it, because they would keep only one pack of each stretch. */
+/* The version of a pack that has a slot. Older releases must reject such a pack, because they would
+ * keep only one pack of each stretch. */
 #define PACK_VERSION_SLOT 2u
 #define FLAG_SEGMENT 1u
 #define FLAG_SLOT 2u
@@ -660,7 +661,8 @@ int pack_cursor_seek(struct pack_cursor *c,
                 struct pack_row row;
                 int r;
 
-                /* A few rows cost less to read at once than one by one. */
+                /* If only a few rows are left, load them all, which costs less than reading them
+                 * one by one. */
                 if (what != PACK_KEY_OFFSET && n <= ROWS_PER_READ)
                         (void) row_get(c, c->next_row, n, &row);
                 r = row_get_next(c, middle, /* n_ahead= */ 1, &row);

@@ -40,7 +40,9 @@
 struct pack_slot {
         bool is_set;
         uint8_t number; /* below PACK_SLOTS; 0 if it is not set */
-        uint8_t n_written; /* the packs that one separating rewrite has made; 0: this one was never separated */
+        /* The number of packs that were written together when this one's topics were separated; 0
+         * if they never were. */
+        uint8_t n_written;
 };
 
 /* Identifies a pack. It is stored in the pack's trailer and in the manifest. */
@@ -102,8 +104,8 @@ enum pack_health {
 struct pack_usage {
         bool is_known;
         uint64_t signature;  /* of the rules that it was counted under */
-        uint64_t digest;     /* store_rules_digest() when that was last compared */
-        int64_t expires_ms;  /* the earliest of its batches */
+        uint64_t digest;     /* store_rules_digest() at the last check of signature */
+        int64_t expires_ms;  /* the earliest expiry time of its batches */
         uint64_t live_bytes; /* of batches and rows */
         uint32_t live_rows;
         bool has_deleted;        /* it holds a batch of which every message is deleted */
@@ -114,7 +116,7 @@ struct pack_usage {
         bool keeps_batches;      /* that has failed, so all batches count in full */
         bool is_padded;          /* its segment is much larger than its batches */
         bool is_scattered;       /* its segment interleaves small batches of many partitions */
-        bool is_mixed;           /* it has never been separated, and a rewrite would do so */
+        bool is_mixed;           /* its topics were never separated, but should be */
         usec_t dying_usec;       /* since when it has been half dead or padded; 0: it is not */
 };
 

@@ -55,8 +55,9 @@ static uint64_t live_bytes(const struct store_rules *rules, const struct pack_ex
                            (n - n_dead) / n);
 }
 
-/* A pack that has siblings was separated before, and is divided further only if its topics have changed.
- * @taken: a bit for the slot of each sibling that stays */
+/* Divides the live partitions into groups. A pack that has siblings was separated before, so it is
+ * divided further only if its topics have changed. @taken has a bit for the slot of each sibling
+ * that stays. */
 static int plan_groups(struct store_rewrite *w, unsigned taken, uint64_t stretch_bytes) {
         const struct grouping_limits limits = { stretch_bytes,
                                                 1,
@@ -73,7 +74,8 @@ static int plan_groups(struct store_rewrite *w, unsigned taken, uint64_t stretch
         return grouping_plan(&w->grouping, w->order.hints, taken ? limits : GROUPING_WIDE);
 }
 
-/* The scrubber knows a damaged pack by its entries and its slot, so lost ranges stay in the slot that they had. */
+/* Assigns a slot to each group. The group with lost ranges keeps the old pack's slot, because the
+ * scrubber identifies a corrupt pack by its entries and its slot. */
 static void plan_slots(struct store_rewrite *w, unsigned taken) {
         const struct pack *p = w->inputs->pack;
         const uint8_t own = w->order.n_packs == 1 ? p->info.slot.number : 0;
@@ -105,7 +107,8 @@ static int plan_outputs(struct store_rewrite *w, struct io *io) {
                (taken == 0 && store_stretch_end(s, o->at + o->n_packs - 1) == o->at + o->n_packs));
 
         w->grouping.n_groups = 1;
-        /* Where new lost ranges will be is not known yet. */
+        /* Do not separate topics if the rewrite may record new lost ranges. They must stay in their
+         * slot, and it is not known yet which partitions will have them. */
         if (o->hints && !o->may_lose)
                 r = plan_groups(w, taken, stretch_bytes);
         if (r >= 0)

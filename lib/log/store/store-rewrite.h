@@ -18,13 +18,14 @@
 struct shard_log;
 
 #define STORE_STEP_BYTES (UINT64_C(2) << 20)
-/* Eight full stretches. */
+/* The most packs that one rewrite reads, which is eight full stretches. */
 #define STORE_REWRITE_PACKS_MAX (8 * PACK_SLOTS)
-/* One task makes several rewrites while they stay below these limits together, so that a topic that is spread over many
- * small packs does not cost a manifest for each. */
+/* One task makes several rewrites as long as their total stays below these limits. Otherwise, a
+ * topic that is spread over many small packs would cost one write of the manifest for each. */
 #define STORE_SERIES_BYTES_MAX (UINT64_C(4) << 20)
 #define STORE_SERIES_REWRITES_MAX 256u
-/* From the commit of such a task: further steps follow before the manifest is switched. */
+/* A result of the commit function of such a task: further steps follow before the manifest is
+ * switched. */
 #define STORE_TASK_GOES_ON 2
 
 /* ---- Adoption (store-adopt.c) ---- */

@@ -15,7 +15,8 @@ void store_rules_done(struct store_rules *rules) {
         *rules = (struct store_rules){ 0 };
 }
 
-/* The mixing function of SplitMix64. The increment keeps small values from hashing to 0, which a missing rule counts as. */
+/* The mixing function of SplitMix64. Its increment keeps small values from hashing to 0, because 0
+ * is the hash of a missing rule. */
 static uint64_t hash_of(uint64_t a, uint64_t b, uint64_t c) {
         const uint64_t values[] = { a, b, c };
         uint64_t h = 0;
@@ -247,7 +248,7 @@ static uint64_t purge_offset(const struct store_rules *rules, uint64_t partition
         return rule ? rule->purge_offset : UINT64_MAX;
 }
 
-/* The digest of the last rule whose partition is below @id, or also at it. */
+/* Returns the digest of the last rule whose partition is below @id, or is @id if @is_included. */
 static uint64_t digest_up_to(const struct store_rules *rules, uint64_t id, bool is_included) {
         size_t low = 0, high = rules->n_rules;
 
@@ -308,7 +309,7 @@ static int count_extent(struct pack_cursor *c,
         if (n_dead == e->next_offset - e->first_offset ||
             (e->max_expires_ms > 0 && e->max_expires_ms <= rules->expiry_horizon_ms)) {
                 usage->must_erase |= e->first_offset < purged;
-                usage->has_deleted |= e->partition_id != 0; /* that one has no messages */
+                usage->has_deleted |= e->partition_id != 0; /* partition 0 has no messages */
                 return 0;
         }
         if (n_dead == 0 && e->min_expires_ms > rules->expiry_horizon_ms) {

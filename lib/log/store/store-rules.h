@@ -23,7 +23,8 @@ struct store_rule {
         bool thins_batches;     /* see store_rules_thin() */
         uint64_t digest;        /* a sum of hashes, over this rule and those before it */
         size_t first_range, n_ranges; /* its deleted offsets: ascending, and they do not overlap */
-        /* Only between replicas (log/store/gaps.h). The first two are those of the leader's store. */
+        /* These are used only between replicas (log/store/gaps.h). compacted_offset and
+         * tombstone_offset come from the leader's store. */
         uint64_t compacted_offset, tombstone_offset;
         struct store_range compared;
 };
@@ -69,8 +70,8 @@ bool store_rules_keep(const struct store_rules *rules, const struct pack_row *ro
  * least half of it, so that one unfinished job does not keep a large batch. */
 bool store_rules_thin(const struct store_rules *rules, const struct pack_row *row);
 
-/* Returns a number that changes if more of the pack may be deleted. It takes no time in proportion to the extents.
- * @usage: as counted before */
+/* Returns a number that changes if more of the pack may be deleted. Its cost does not grow with the
+ * number of extents. @usage is the result of the previous count. */
 uint64_t store_rules_digest(const struct store_rules *rules,
                             const struct pack *p,
                             const struct pack_usage *usage);

@@ -55,8 +55,9 @@ struct store_partition {
         uint64_t tombstone_offset; /* tombstones below it may have been dropped */
         uint64_t evicted_offset;   /* I5; at most next_offset */
         uint64_t n_mixes;          /* store_partition_mix(); not stored */
-        /* The round of log/store/gaps.h, which is not stored. The offsets below compared_end were compared with a
-         * leader that had compacted at least up to current_offset. */
+        /* The state of the comparison with the leader (log/store/gaps.h), which is not stored. The
+         * offsets below compared_end were compared with a leader that had compacted at least up to
+         * current_offset. */
         uint64_t compared_end, current_offset;
         bool has_skipped; /* some messages in its gaps were kept */
 };
@@ -71,8 +72,9 @@ struct store {
         bool has_bad_copy;    /* one of the two copies in the manifest is corrupt */
         uint64_t last_index;  /* the last entry that was moved here */
         int64_t last_time_ms; /* its append time */
-        /* Messages are missing that only the entries up to this one delete, and the replica had not applied it
-         * (drmqd/core/repair/ship-room.h); 0: none are. store_copy() does not keep these two. */
+        /* If the store is pruned (drmqd/core/repair/ship-room.h), these identify the last entry
+         * whose deletions it has carried out before the replica applied them. Otherwise they are 0.
+         * store_copy() does not copy them. */
         uint64_t pruned_index, pruned_term;
         struct pack **packs;
         size_t n_packs, n_packs_allocated;
@@ -109,11 +111,13 @@ uint64_t store_evicted_offset(const struct store *s, uint64_t partition_id);
 bool store_has_evicted(const struct store *s);
 /* The size of all packs. */
 uint64_t store_bytes(const struct store *s);
-/* The position of the first pack of the stretch that has position @at, and the position after its last one. */
+/* These return the bounds of the stretch that contains position @at: the position of its first
+ * pack, and the position after its last one. */
 size_t store_stretch_begin(const struct store *s, size_t at);
 size_t store_stretch_end(const struct store *s, size_t at);
-/* Returns the pack of @s that has the id and the first entry of @info, or NULL. Call it in the order of
- * another store, with the same @at, which begins as 0. */
+/* Returns the pack of @s that has the same id and first entry as @info, or NULL. *@at is a cursor
+ * for matching all packs of another store: set it to 0, and call this for those packs in their
+ * order. */
 struct pack *store_match(const struct store *s, size_t *at, const struct pack_info *info);
 /* Whether a readable sibling of the pack at position @at has the partition. */
 bool store_sibling_has(const struct store *s, size_t at, uint64_t partition_id);
@@ -132,7 +136,7 @@ int store_copy(const struct store *s, struct store **ret);
 /* Replaces the @n packs from position @at on with @pack, which it shares; with nothing if @pack is NULL.
  * Return: 0; -EINVAL that would break I1; -ENOMEM. */
 int store_replace(struct store *s, size_t at, size_t n, struct pack *pack);
-/* Like store_replace(), but finds the position of an additional pack. */
+/* Adds @pack at the position where it belongs. Returns as store_replace(). */
 int store_insert(struct store *s, struct pack *pack);
 /* Adds the partition if necessary. @ret borrows until the next call. Return: 0; -ENOMEM. */
 int store_get_partition(struct store *s, uint64_t id, struct store_partition **ret);
