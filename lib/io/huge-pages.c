@@ -52,8 +52,9 @@ void huge_pages_unmap(_unused_ struct io *io, void *p, size_t n) {
         (void) munmap(p, n);
 }
 
-/* Only a fault can ask the kernel for huge pages of a file. One that madvise() causes returns an error instead of SIGBUS.
- * Without MADV_RANDOM, it would also load the next block. */
+/* The range is mapped and faulted in, because only a page fault can ask the kernel for huge pages
+ * of a file. The fault comes from madvise(), which returns an error where an access would raise
+ * SIGBUS. MADV_RANDOM keeps the kernel from also loading the next block. */
 void huge_pages_load(int fd, uint64_t pos, size_t n) {
         uint8_t *p = mmap(nullptr, n, PROT_READ, MAP_SHARED, fd, (off_t) pos);
 

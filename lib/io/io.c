@@ -24,7 +24,8 @@ void io_advance_clocks(void) {
         clocks.read_from = nullptr;
 }
 
-/* Both are read together, because a change of their difference means that the wall clock was set. */
+/* Both clocks are read together, because a change in their difference is taken to mean that the
+ * wall clock was set. */
 [[gnu::noinline]] static void read_clocks(struct io *io) {
         clocks.usec = io->ops->now(io);
         clocks.wall_ms = io->ops->wall_ms(io);
