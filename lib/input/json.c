@@ -397,7 +397,8 @@ static bool parse_milliseconds(char *text, int64_t *ret_ms) {
         return parse_int64(text, ret_ms) >= 0 && *ret_ms >= (dot ? SECONDS_END : 0);
 }
 
-/* A message that a consumer has printed is copied with the timestamp that it has. */
+/* Rejects, or warns of, a timestamp that seems not to be in milliseconds. A message that a consumer
+ * has printed is never rejected, so that it is copied with its timestamp unchanged. */
 static int check_unit(struct json_message *m, const struct fields *f, int64_t ms) {
         const bool is_seconds = ms >= SECONDS_MIN && ms < SECONDS_END;
         const bool rejects = m->rejects_wrong_unit && !f->is_received;

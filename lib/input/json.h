@@ -29,7 +29,7 @@ struct json_message {
         struct message_times default_times; /* may be set: for an object without its own */
         unsigned default_priority;          /* likewise */
         struct replace_terms default_replace; /* likewise */
-        bool rejects_wrong_unit;              /* may be set: of a new message's timestamp */
+        bool rejects_wrong_unit;              /* may be set: see check_unit() in json.c */
         bool is_value_optional;               /* may be set: use the default if it is missing */
         struct drmq_outgoing outgoing;
         struct message_times times; /* the caller applies them to outgoing */
