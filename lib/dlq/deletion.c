@@ -36,7 +36,8 @@ void dead_names_done(struct dead_names *d) {
         *d = (struct dead_names){};
 }
 
-/* The letters of a dead-letter topic are copies of the same messages, so they count too. */
+/* Whether @name is a direct or indirect companion of @topic. The dead letters of a dead-letter
+ * topic count too, because they are copies of the same messages. */
 static bool descends_from(const char *name, const char *topic) {
         while ((name = companion_origin(name)))
                 if (streq(name, topic))
@@ -68,8 +69,9 @@ int dead_names_check(drmq_client *c, const struct dead_names *d, const char *top
         return r;
 }
 
-/* Returns -EPERM if the caller may not delete the topic at all, and otherwise keeps the error @r and its text. The request
- * changes nothing, because no topic has version 1: the upper half of a version is a partition id. */
+/* Returns -EPERM if the caller may not delete the topic at all. Otherwise, it returns the error @r,
+ * and keeps its text. It finds out by requesting a deletion of version 1, which changes nothing: no
+ * topic has that version, because the upper half of a version is a partition id. */
 static int prefer_denial(drmq_client *c, const char *topic, int r) {
         char text[sizeof(c->text)];
 
@@ -97,7 +99,8 @@ int dead_names_delete_topic(drmq_client *c,
         for (size_t i = 0; i < d->n; i++)
                 if (descends_from(d->names[i], topic))
                         names[n++] = d->names[i];
-        /* The letters of a topic that does not exist stay. A trial cannot ask, but has a version. */
+        /* Check that the topic exists, so that the dead letters of a missing topic are not deleted.
+         * With a version, the caller has already read the topic, and a trial could not ask. */
         if (n > 1 && version == 0)
                 r = client_find_topic(c, topic, &info);
         if (r >= 0 && !with_letters)

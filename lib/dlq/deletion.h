@@ -2,9 +2,9 @@
 #pragma once
 
 /*
- * Deletes a topic together with its dead-letter topics, for drmqctl and drmq-gateway. Those that have no letter left go
- * with it if the caller may delete them, so that a later topic of that name gets its own. Nothing here logs:
- * drmq_client_error() describes a failure.
+ * Deletes a topic together with its dead-letter topics, for drmqctl and drmq-gateway. Dead-letter
+ * topics that have no letter left are deleted too if the caller has the right, so that a later
+ * topic of that name gets new ones. Nothing here logs: drmq_client_error() describes a failure.
  */
 
 #include "drmq.h"

@@ -142,7 +142,8 @@ static void format_id(uint64_t hash, char id[static ERROR_KIND_DIGITS + 1]) {
         (void) snprintf(id, ERROR_KIND_DIGITS + 1, "%012" PRIx64, (hash * FNV_PRIME) >> 16);
 }
 
-/* Each hash continues the one before it, so two kinds share no pattern, and two patterns no message. */
+/* Each hash continues from the one before it, so that the id of a pattern belongs to only one kind,
+ * and that of a message to only one pattern. */
 static void set_ids(struct error_kind *kind, uint64_t hash) {
         char words[sizeof(kind->line)];
 

@@ -52,7 +52,9 @@ int error_tally_add(struct error_tally *t,
         for (size_t i = 0; i < t->n_rows; i++) {
                 struct error_row *row = t->rows + i;
 
-                /* Once there is a row without an id, no other is added, because it could miss failures (I1). */
+                /* Once there is a row without an id, it takes all failures that match no other row.
+                 * A row that was added later could miss failures that this one has already counted
+                 * (I1). */
                 if (streq(row->id, kind->message_id) || streq(row->id, kind->pattern_id) ||
                     !row->id[0]) {
                         merge(row, &added);

@@ -51,7 +51,9 @@ int job_id_parse(const char *text, struct drmq_job_id *ret) {
         return 0;
 }
 
-/* A caller who may not look up ids gets the position. Return: 1; -EINVAL @text is also the id of another job. */
+/* Checks that @text, which was parsed as @position, is not also the id of another job. If the
+ * caller may not look up ids, the position is accepted. Return: 1; -EINVAL it is such an id;
+ * another error. */
 static int
 check_position(drmq_client *c, const char *topic, const char *text, struct drmq_job_id position) {
         char other[JOB_ID_SIZE];

@@ -314,7 +314,8 @@ static int search_outlines(struct search *s) {
         return MIN(r, 0);
 }
 
-/* Finds a letter that is left without reading the others. After an error, the scan decides. */
+/* Looks up the job's letter in the nodes' index, without reading the other letters. Returns false
+ * if it is not found or after an error, and the caller then scans the topic. */
 static bool seek_letter(const struct search *s) {
         const struct drmq_job_id id = { (uint32_t) s->partition, s->offset };
         const struct drmq_job *j;

@@ -40,7 +40,8 @@ static void add_other_group(const char *group, void *userdata) {
                 memcpy(o->text + at, item, strlen(item) + 1);
 }
 
-/* A group that reads by offset has no single jobs to retry. If that is not known, the retry itself says so. */
+/* Whether the group can retry single jobs, which a group that reads by offset cannot. If that
+ * cannot be found out, it returns true, and the retry itself reports any error. */
 static bool can_retry(drmq_client *c, const struct dead_topic *letters) {
         const struct drmq_group_position *positions;
         size_t n;

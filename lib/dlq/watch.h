@@ -13,6 +13,7 @@
  * after the last worker had died, the next worker could not tell that letter from an old one. */
 int dead_topic_watch(drmq_client *c, const char *name, bool with_existing);
 
-/* Returns 1 if @name is a dead-letter topic that its own group watches; 0 if not, or if the caller may not know; an error.
- * After deleting such a topic, call dead_topic_watch(). Its -ENOENT means that the queue is gone too. */
+/* Returns 1 if @name is a dead-letter topic that its own group watches, 0 if it is not or if the
+ * caller may not see that, or an error. After deleting such a topic, call dead_topic_watch(). If
+ * that returns -ENOENT, the queue has been deleted too. */
 int dead_topic_is_watched(drmq_client *c, const char *name);
