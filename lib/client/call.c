@@ -303,10 +303,12 @@ static bool asks_for_status(enum frame_type type) {
                type == FRAME_METRICS || type == FRAME_ISSUER;
 }
 
-/* Takes the response to call_ask_level(). Returns false if it is an error that counts as the call's own. */
+/* Handles the response to call_ask_level(). Returns false if it is an error that the caller should
+ * treat as the result of the call itself. */
 static bool call_take_level(struct call *c, const Drmq__Proto__MetadataResponse *m, uint32_t code) {
         if (code != DRMQ_ERROR_NONE) {
-                /* A client that is not admitted is denied its own request too, with an error that names it. */
+                /* If the client is not admitted, send the real request anyway. It is denied too,
+                 * and that error names the request. */
                 if (code != DRMQ_ERROR_NOT_PERMITTED && !asks_for_status(c->type))
                         return false;
                 c->level_check = CALL_LEVEL_SKIP;
@@ -364,7 +366,7 @@ on_request_done(struct session_request *q, int r, const struct frame *answer, vo
         if (c->asks_level) {
                 if (call_take_level(c, m, code))
                         return;
-                m = message_free(m); /* the owner expects another type */
+                m = message_free(m); /* the call's owner expects another type of response */
         }
         error = unpack_error_frame(answer, &failure);
         c->leaders = leaders_of(error);

@@ -28,7 +28,7 @@ struct receiver_config {
         uint32_t lease_ms;
         uint32_t tries;         /* of the group; 0: unchanged */
         uint32_t confirms_from; /* as in GroupJoinRequest */
-        uint32_t reader;        /* likewise */
+        uint32_t reader;        /* as in GroupJoinRequest */
         struct queue_limits limits;
         usec_t wait_usec;
         usec_t timeout_usec; /* of each request */

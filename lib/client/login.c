@@ -202,7 +202,9 @@ int login_start(struct credentials *c,
 static int on_error(uint32_t code, char *text) {
         int r;
 
-        if (code == DRMQ_ERROR_UNKNOWN_TYPE) /* no call gets far enough to find that out */
+        /* The node is too old for a login. That is reported here, because no call gets far enough
+         * to check the feature level. */
+        if (code == DRMQ_ERROR_UNKNOWN_TYPE)
                 return give_up(text, -EOPNOTSUPP, CALL_TOO_OLD_TEXT);
         if (code == DRMQ_ERROR_LOGIN_THROTTLED)
                 return -EUSERS;

@@ -23,8 +23,10 @@
 #define PARTITION_BITS ID_PARTITION_BITS
 
 struct item {
-        struct producer_message message;   /* points into once.bytes and once.headers */
-        uint32_t partition, own_partition; /* the first may be that of an earlier send */
+        struct producer_message message; /* points into once.bytes and once.headers */
+        /* partition can differ from own_partition if an earlier send of the id chose another
+         * one. */
+        uint32_t partition, own_partition;
         uint64_t offset;
 
         /* With ids. */
@@ -203,7 +205,8 @@ static int item_compare(const void *a, const void *b) {
         return r != 0 ? r : CMP(x, y); /* both are in one array */
 }
 
-/* Lists the items that are still to be sent. Free ids need requests of their own, which must not change the order. */
+/* Lists the items that are still to be sent. Free ids need requests of their own, so the list ends
+ * where is_free changes, which keeps the items in order. */
 static void once_sort(struct once *o) {
         o->n_sorted = 0;
         for (struct item *item = o->items; item < o->items + o->n_items; item++) {
@@ -580,7 +583,8 @@ static bool once_take_known(struct once *o, const struct known_id *rows, size_t 
         return n > 0;
 }
 
-/* The items start again at the home. Returns false if the response is not valid. */
+/* Marks the items whose ids the shard has reported as free, so that they are sent again, beginning
+ * at their home shard. Returns false if the response is not valid. */
 static bool once_take_free(struct once *o, const Drmq__Proto__ProduceOnceResponse *m) {
         for (size_t i = 0; i < m->n_free_id; i++) {
                 struct item *item =
@@ -646,7 +650,9 @@ static void once_on_id(struct once *o, const Drmq__Proto__ProduceOnceResponse *m
 static void on_call_done(
         struct call *c, int r, const char *text, const ProtobufCMessage *answer, void *userdata) {
         struct once *o = userdata;
-        /* The rights to a deleted partition cannot be checked, and a relay cannot divide its ids. */
+        /* With a cached topic, two more errors can mean that the cache is outdated: NOT_PERMITTED,
+         * because rights on a deleted partition cannot be checked, and MALFORMED, because a relay
+         * cannot divide the request's ids among shards. */
         const bool is_outdated = c->code == DRMQ_ERROR_UNKNOWN_PARTITION ||
                                  (o->layout != 0 && (c->code == DRMQ_ERROR_NOT_PERMITTED ||
                                                      c->code == DRMQ_ERROR_MALFORMED));

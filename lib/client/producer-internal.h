@@ -124,7 +124,7 @@ struct route {
         struct producer *producer;
         struct call *call; /* while it is being asked for */
         usec_t asked_usec;
-        bool has_runs; /* it is not a topic of steps */
+        bool has_runs; /* batches may be sent as runs; false for a topic of steps */
         char name[];
 };
 

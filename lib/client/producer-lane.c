@@ -44,8 +44,8 @@ bool lane_has_work(const struct lane *lane) {
         /* A node remembers the last PRODUCER_IN_FLIGHT_MAX batches of an id: what has ended out of
          * order counts too, so that the one which has not can be found there when it is sent
          * again. */
-        /* A transaction waits for its first batch, because it cannot recover if its batches are reordered while it
-         * joins. */
+        /* In a transaction, later batches wait for the response to the first, because the
+         * transaction cannot recover if its batches are reordered while it joins. */
         if (lane->producer_id >= 0 && !lane->is_introduced && lane->n_sent > 0 && p->transaction.id)
                 return false;
         if (lane->n_ready > 0)

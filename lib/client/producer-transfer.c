@@ -498,7 +498,8 @@ static void produce_header(const struct producer *p,
                            size_t *ret_n) {
         Drmq__Proto__ProduceRequest m = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
 
-        /* A message that has only default values is empty. */
+        /* Skip the packing in the usual case, because a protobuf message that has only default
+         * values is empty. */
         *ret_n = 0;
         if (p->config.acks == PRODUCER_ACKS_ALL && !p->config.is_atomic && !p->transaction.id &&
             !p->has_settle)

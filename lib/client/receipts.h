@@ -31,9 +31,10 @@ struct receipts_config {
                 time_ms; /* the delay of SETTLE_NACK, or the lease time of SETTLE_EXTEND (0: the default) */
         const char *reason;                           /* of SETTLE_NACK or SETTLE_REJECT */
         size_t n_reason;                              /* 0: there is none */
-        const struct receipt_reason *reasons;         /* optional, instead: one for each receipt */
+        /* Optional, instead of reason: one for each receipt. */
+        const struct receipt_reason *reasons;
         bool is_start, is_declined, disables_breaker; /* as in GroupSettleRequest */
-        bool is_exhausted;                            /* likewise */
+        bool is_exhausted;                            /* as in GroupSettleRequest */
         uint64_t member; /* that has the messages, if they are to be held for the first time */
         bool is_return;  /* of SETTLE_EXTEND: instead, the member's receive returns them unused */
         void (*on_done)(void *userdata); /* optional; it must not free the receipts */

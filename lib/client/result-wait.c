@@ -7,10 +7,12 @@
 #include "base/alloc.h"
 #include "client/long-poll.h"
 
-/* The pause after a declined request is an eighth of the time so far, within these bounds. */
+/* The pause after a declined request is an eighth of the time that has been waited so far, within
+ * these bounds. */
 static constexpr usec_t PAUSE_MIN_USEC = 2 * USEC_PER_MSEC;
 static constexpr usec_t PAUSE_MAX_USEC = 500 * USEC_PER_MSEC;
-/* No further result is read beyond this. The owner waits again for the other jobs. */
+/* Once the results that were read have this size, no more are read. The owner must wait again for
+ * the other jobs. */
 static constexpr size_t VALUES_BYTES_MAX = (size_t) 1 << 20;
 
 struct job {
@@ -26,7 +28,8 @@ struct hold {
         struct result_wait *wait;
         struct job *first;
         size_t n;
-        /* Some jobs are listed only when a request ends, so the first one does not wait. */
+        /* Whether the jobs have been checked once. Until then, the request does not wait, because
+         * the leader lists some jobs only when a request ends. */
         bool is_checked;
 };
 
@@ -204,7 +207,8 @@ on_held(struct call *c, int r, const char *text, const ProtobufCMessage *answer,
         advance(w);
 }
 
-/* As for a reader, a new wait is brief, so that a leader that has vanished is soon missed. */
+/* Returns how long the leader should hold a request. As with a reader's long poll, that time starts
+ * short and grows, so that a leader that has vanished is noticed soon. */
 static uint32_t hold_ms(const struct result_wait *w) {
         const usec_t so_far = usec_sub(now_of(w), w->begin_usec);
         const usec_t usec = MIN(MAX(so_far, LONG_POLL_MS_MIN * USEC_PER_MSEC),

@@ -23,7 +23,8 @@
 #include "client/call.h"
 
 #define FULL_DISK_TEXT "a node's disk is full; see drmqctl status"
-/* This is longer than the pause before a rejected request is repeated. */
+/* For this long after a node has reported a full disk, that counts as the likely cause of a
+ * timeout. It is longer than the pause before a rejected request is repeated. */
 #define FULL_DISK_USEC (3 * USEC_PER_SEC)
 
 #define ROSTER_ID_BYTES 16u

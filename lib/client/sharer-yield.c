@@ -139,8 +139,8 @@ int sharer_yield(struct sharer *s) {
         if (now < s->yield.allowed_usec)
                 return -EAGAIN;
 
-        /* When a window closes, a new leader may not know which leases have arrived. Extending them first, on the
-         * same connection, tells it. */
+        /* Extend the leases before closing the window, on the same connection, because a new leader
+         * may not know which of them have arrived. Wait if the extension cannot be sent at once. */
         LIST_FOREACH(&s->seats, t, struct seat, link)
                 if (call_is_pending(&t->call) || t->n_sent >= SHARER_SETTLES_MAX ||
                     heap_node_is_linked(&t->retry_timer.node))

@@ -66,7 +66,7 @@ struct sharer_config {
         uint32_t tries;
         uint32_t backoff_min_ms, backoff_max_ms;
         uint32_t confirms_from; /* as in GroupJoinRequest */
-        uint32_t reader;        /* likewise */
+        uint32_t reader;        /* as in GroupJoinRequest */
         bool auto_ack;          /* what a take has handed out is acknowledged by the next one */
         bool wait_for_topic;
         bool keeps_leases; /* sharer_leave() leaves to others what was handed out */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #pragma once
 
-/* The partitions of the topics that a client receives from, or sends to with a key. An entry has no expiry: a leader rejects
- * a request that rests on an outdated one. */
+/* Caches the partitions of the topics that a client receives from, or sends to with a key. Entries
+ * do not expire, because a leader rejects a request that is based on an outdated one. */
 
 #include "base/map.h"
 #include "base/time.h"
