@@ -71,7 +71,8 @@ struct verb_option {
 
         uint64_t min, max; /* for @u32 and @u64; a @max of 0 is the maximum of the type */
         int key;           /* for @parse */
-        bool selects;      /* it says what to act on, so a second value is a usage error */
+        /* The option selects what to act on, so giving it a second value is a usage error. */
+        bool selects;
 };
 
 /* The last lines of every table. options_next() deals with them itself. */
@@ -200,5 +201,6 @@ int options_choice(const struct options *o,
                    const char *const *names,
                    unsigned *ret);
 
-/* For an option that says what to act on and keeps one value. Logs and returns -EINVAL if it already has another. */
+/* For a single-valued option that selects what to act on. If it already has a value other than
+ * @value, this logs an error and returns -EINVAL. */
 int options_refuse_change(const struct options *o, const char *value);

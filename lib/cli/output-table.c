@@ -23,11 +23,11 @@
 #define GAP "  "
 #define CUT_MARK "..."
 static constexpr size_t INDENT = 2;
-/* The width of a time. */
+/* A column counts as narrow up to this width, which is that of a timestamp. */
 static constexpr size_t NARROW_WIDTH_MAX = 24;
-/* A narrower terminal wraps the lines itself. */
+/* On a terminal that is narrower than this, lines are left for the terminal to wrap. */
 static constexpr size_t LINE_WIDTH_MIN = 32;
-/* Below a row, a longer text is cut. Any name is shorter. */
+/* A text that is shown below its row is truncated to this width. Names are always shorter. */
 static constexpr size_t TEXT_WIDTH_MAX = 400;
 
 /* Microseconds and what is below a thousandth are noise to people. */
@@ -160,7 +160,8 @@ static bool layout_fits(const struct layout *l) {
         return width - strlen(GAP) <= l->line_width;
 }
 
-/* Returns the widest of the wide columns, or else the last one. */
+/* Returns the next column to move below the rows: the widest one, or the last one if all are
+ * narrow. */
 static size_t layout_next_to_move(const struct layout *l) {
         size_t found = l->first, width = NARROW_WIDTH_MAX;
 
@@ -286,7 +287,8 @@ static void write_rows(const struct output *o, size_t line_width, struct writer 
 
 /* ---- Records ---- */
 
-/* Keeps the lines and tabs of a text such as a traceback. The indent keeps a line from passing for a field. */
+/* Writes a text such as a traceback with its line breaks and tabs. The lines are indented, so that
+ * none can be mistaken for a field. */
 static void put_lines(struct writer *w, const char *s) {
         for (size_t n; *s; s += n + (s[n] == '\n')) {
                 n = strcspn(s, "\n");

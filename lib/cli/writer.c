@@ -18,7 +18,7 @@
 #include "base/text/text.h"
 #include "cli/interrupt.h"
 
-/* A short text in memory then needs only one allocation. */
+/* The smallest buffer of a writer in memory, so that a short text needs only one allocation. */
 static constexpr size_t MEMORY_BYTES_MIN = 512;
 
 int writer_init(struct writer *w, int fd, size_t n_max) {
