@@ -109,7 +109,7 @@ link_of(struct cold *links, const struct state *s, const struct cold_object *the
                 return NULL;
         for (uint32_t i = 0; !listed && i < o->info.n_extents; i++) {
                 o->extents[i].is_abandoned = true;
-                o->extents[i].is_deleted = false; /* @s may be at a lower feature level */
+                o->extents[i].is_deleted = false; /* the feature level of @s may lack this flag */
         }
         (void) map_insert(&links->objects, &o->name.id, &o->by_id, NULL);
         return o;
