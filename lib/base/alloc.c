@@ -100,7 +100,8 @@ static struct block *kept_pop(struct kept *k, size_t class) {
         return b;
 }
 
-/* A mark alone proves nothing, because libc can hand out a block again with its old content. */
+/* Whether @b is in the list of kept blocks. Its mark alone does not prove a double free, because
+ * libc can hand out a block again with its old content. */
 [[gnu::noinline]] static bool kept_has(const struct kept *k, size_t class, const struct block *b) {
         uintptr_t at = (uintptr_t) k->small[class];
 
@@ -128,7 +129,8 @@ static void kept_end(void *userdata) {
         k->is_keeping = false;
 }
 
-/* Tools that check memory replace the allocator by one that does not round sizes up (I4). */
+/* Blocks are kept only if malloc() rounds sizes up as glibc does. That detects tools that check
+ * memory, because their allocators do not (I4). */
 [[gnu::constructor]] static void kept_init(void) {
         void *probe = malloc(1);
 
@@ -137,13 +139,15 @@ static void kept_end(void *userdata) {
         free(probe);
 }
 
-/* A program may unload a module that has the static library. */
+/* Deletes the key, because a program may unload a module that contains the static library. A thread
+ * that ends later would otherwise call the unloaded kept_end(). */
 [[gnu::destructor]] static void kept_done(void) {
         if (may_keep)
                 (void) pthread_key_delete(kept_key);
 }
 
-/* Frees or keeps a block for which mem_free() has no place. */
+/* Handles a block that mem_free() could not add to the small ones. It is kept as the medium block,
+ * or freed. */
 [[gnu::noinline]] static void release(struct kept *k, void *p, size_t n_bytes) {
         if (!k->has_begun) {
                 k->has_begun = true;
@@ -158,7 +162,8 @@ static void kept_end(void *userdata) {
                 k->medium_bytes = n_bytes;
                 p = older;
         } else if (k->is_keeping && k->room_bytes < SMALL_BYTES_MAX)
-                kept_clear(k); /* I3. Sizes that are no longer needed make room in this way. */
+                /* I3. This also evicts the sizes that are no longer needed. */
+                kept_clear(k);
         if (p)
                 free(p);
 }

@@ -172,7 +172,8 @@ static _vector_ uint32_t one_block(uint32_t crc, const uint8_t *p) {
                                                  carryless_product((uint32_t) c2, past_block[2])));
 }
 
-/* Takes the register, and returns the checksum. It is separate, so that short input needs no stack frame. */
+/* Takes the raw CRC register @c, and returns the finished checksum. It is a separate function, so
+ * that the path for short input needs no stack frame. */
 static __attribute__((noinline)) _hardware_ uint32_t crc32c_long(uint32_t c,
                                                                  const uint8_t *bytes,
                                                                  size_t n) {

@@ -11,7 +11,7 @@
 #define GUESSED_GROUP_FIRST GUESSED_GROUP "=" RESULT_GROUP_DEFAULT
 #define GUESSED_GROUP_LEVEL 15u
 
-/* In PartitionStatus.slowest_state: the guessed group has not joined. */
+/* The value of PartitionStatus.slowest_state if the guessed group has not joined. */
 #define GUESSED_GROUP_STATE "guessed"
 
 /* In GroupJoinRequest.reader, for a topic other than one of dead letters: the client runs the tasks of an app. */

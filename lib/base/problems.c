@@ -171,7 +171,8 @@ static size_t rank_of(const struct problem *p) {
         return i;
 }
 
-/* All limits share their codes, and differ in their remedies. So do the background activities. */
+/* Tells apart problems that have the same code. All limits share their codes, as do all background
+ * activities, so only the remedy shows which one is meant. */
 static int compare_remedies(const struct problem *a, const struct problem *b) {
         return strncmp(a->type.code, "limit-", strlen("limit-")) == 0 ||
                                strncmp(a->type.code, "work-", strlen("work-")) == 0

@@ -27,12 +27,13 @@
 
 /* Any topic can have this line, which declares the group of its workers (state/groups/settings/reserved.h). */
 #define DECLARED_GROUP "drmq.group"
-/* These lines give the declared group a role (state/groups/jobs/roles.h). The first is present if a program that
- * only sends has declared it. The second names the group whose decision it takes over. */
+/* These config lines give the declared group a role (state/groups/jobs/roles.h). DECLARED_BY_SENDER
+ * is present if the group was declared by a program that only sends. DECLARED_REPLACES names the
+ * group that decided the topic's results before. */
 #define DECLARED_BY_SENDER "drmq.group.sender"
 #define DECLARED_REPLACES "drmq.group.replaces"
 
-/* GroupJoinRequest.reader */
+/* The values of GroupJoinRequest.reader. */
 enum reader_kind {
         READER_UNKNOWN = 0,
         READER_WORKER = 1,

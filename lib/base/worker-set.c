@@ -25,7 +25,8 @@ void worker_set_done(struct worker_set *s) {
 int worker_set_add(struct worker_set *s, const uint64_t *keys, size_t n) {
         const size_t n_all = s->n + n;
 
-        /* Most partitions of a group have the same workers. */
+        /* Nothing is to be added if the keys are the same, as they are for most partitions of a
+         * group. */
         if (n == 0 || (n == s->n && memcmp(s->keys, keys, n * sizeof(*keys)) == 0))
                 return 0;
         if (!grow(s->keys, s->n_allocated, n_all))

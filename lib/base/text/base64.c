@@ -6,7 +6,7 @@
 
 #include "base/alloc.h"
 
-/* OpenSSL counts the text in an int. */
+/* The input is limited because OpenSSL keeps the length of the encoded text in an int. */
 #define INPUT_BYTES_MAX ((size_t) INT_MAX / 2)
 
 void base64_write(char *dest, const void *p, size_t n) {

@@ -48,7 +48,9 @@ struct job_result {
         const void *value;
         size_t size;
         uint64_t keep_ms;
-        bool is_too_large; /* only that is stored, and the size is 0; all results of a request agree in this */
+        /* The result was too large, so only that fact is stored, and size is 0. All results of a
+         * request have the same value here. */
+        bool is_too_large;
 };
 
 /* The most jobs that one request waits for. */

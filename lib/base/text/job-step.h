@@ -15,7 +15,8 @@
 #define STEP_ORIGIN_MAX (TOPIC_NAME_MAX + 1 - sizeof(RESULT_PREFIX STEP_PREFIX))
 /* Each name is followed by a space. */
 #define STEP_HEADER_TOPICS "drmq-step-topics"
-/* A node puts this header in front of those of a step that a restore copies for a queue of another name. */
+/* If a restore copies a step into a queue of another name, the node puts this header in front of
+ * the step's own headers. */
 #define STEP_HEADER_COPY "drmq-step-copy"
 #define STEP_TOPICS_MAX 64u
 /* An idempotency key with this prefix is the same for all users. No client may use one. */

@@ -9,8 +9,8 @@
 #define SENDERS_MAX 16u
 #define SENDER_NAME_MAX 128u
 #define SENDER_TEXT_SIZE (2 + 2 * SENDER_NAME_MAX)
-/* In place of a list: the request's tokens stand for rows of an outbox, which any login may repeat. No user has this
- * name, because it is not UTF-8. */
+/* Sent in place of a list. It means that the request's tokens identify rows of an outbox, which any
+ * login may send again. It encodes the name "\xff", which no user has because it is not UTF-8. */
 #define SENDERS_OF_ROWS "uff"
 
 struct senders {
