@@ -107,7 +107,8 @@ bool operations_call(drmq_client *c);
 void operations_free_orphans(drmq_client *c);
 /* drmq-member.c: how many bytes of a failure's reason are kept. It is not cut inside a UTF-8 character. */
 size_t client_reason_length(const char *reason);
-/* drmq-groups.c: implements drmq_member_status(). It sets *@lacks_corrupt as GroupMember does, and never clears it. */
+/* drmq-groups.c: implements drmq_member_status(). It sets *@lacks_corrupt if a response has
+ * GroupMember.lacks_corrupt for this member, and never clears it. */
 struct sharer;
 int groups_of_sharer(drmq_client *c,
                      const struct sharer *s,

@@ -84,7 +84,8 @@ _public_ int drmq_user_set_role(drmq_client *c, const char *user, enum drmq_role
 int client_user_alter(drmq_client *c, const char *user, const struct user_change *u) {
         if (!u->sets_role && !u->sets_password && u->quotas == 0)
                 return 0;
-        /* A single part may need fewer rights. */
+        /* A single change is sent as a request of its own kind, because that may need fewer rights
+         * than USER_ALTER. */
         if (u->sets_role + u->sets_password + (u->quotas != 0) == 1)
                 return change_user(c,
                                    u->sets_role       ? CHANGE(ROLE)

@@ -183,12 +183,14 @@ static int on_level(int r, const ProtobufCMessage *answer, void *userdata) {
         return r;
 }
 
-/* Appends the guess to settings from client_pack_settings(), which has left room for it. */
+/* Appends the config line of the guessed group (base/guessed-group.h), if the cluster supports it.
+ * @packed comes from client_pack_settings(), which has left room for it. */
 static int pack_guess(drmq_client *c, char *name, Drmq__Proto__TopicSetting **packed, size_t *n) {
         Drmq__Proto__MetadataRequest m = DRMQ__PROTO__METADATA_REQUEST__INIT;
         int r = 0;
 
-        /* The level may have risen since the client connected. */
+        /* If the known feature level is too low, ask again, because it may have risen since the
+         * client connected. */
         m.topic = &name;
         m.n_topic = 1;
         if (roster_feature_level(c->roster) < GUESSED_GROUP_LEVEL)

@@ -108,7 +108,8 @@ struct place {
         size_t n_readers;
 };
 
-/* The public struct cannot grow, so further fields are kept in front of its partitions. */
+/* Further results of a usage query. The public struct cannot grow, so they are stored in front of
+ * its array of partitions. */
 struct usage_details {
         uint64_t settings[TOPIC_SETTINGS];
         bool has_keyed_jobs;

@@ -217,7 +217,8 @@ static int ask_statuses(struct listing *l, const char *name) {
         return 0;
 }
 
-/* A row is unknown without a reason if its shard has responded, and did not have it. */
+/* Whether the schedule's shard has responded, but does not have the schedule. The row's state is
+ * then unknown, and it has no problem text. */
 static bool is_missing(const struct row *row) {
         return row->info.state == DRMQ_SCHEDULE_UNKNOWN && !row->info.problem;
 }
@@ -335,7 +336,8 @@ static int pack_headers(drmq_client *c, const struct drmq_schedule *s, Drmq__Pro
                 if (!h)
                         return client_no_memory(c);
                 if (streq(from->name, SCHEDULE_HEADER_NO_OVERLAP)) {
-                        /* The request has a field for "no", in place of the header. */
+                        /* The value "no" is sent as the field allows_overlap, and the header is
+                         * omitted. */
                         m->allows_overlap = from->value && from->value_size == 2 &&
                                             memcmp(from->value, "no", 2) == 0;
                         m->no_overlap = !m->allows_overlap;

@@ -72,9 +72,9 @@ int client_topics_create(drmq_client *c,
                          const struct drmq_topic_setting *settings,
                          size_t n_settings,
                          int *ret_results);
-/* Waits until the topic's shards have its group. A shard that does not respond in time follows by itself later, and the
- * result is then false. If another group decides the topic's jobs, its name is copied to the optional @rival, which
- * has TOPIC_NAME_MAX + 1 bytes. */
+/* Waits until the topic's shards have its declared group. Returns false if a shard does not respond
+ * in time; that shard creates the group later by itself. If another group decides the topic's jobs,
+ * its name is copied to the optional @rival, which has TOPIC_NAME_MAX + 1 bytes. */
 bool client_await_group(drmq_client *c, const char *name, const char *group, char *rival);
 /* Returns 1 if the group reads the topic, and is not known to be ordinary (state/groups/jobs/roles.h); 0; an error. */
 int client_group_watches(drmq_client *c, const char *group, const char *topic);

@@ -31,7 +31,7 @@ int client_ask_topics(drmq_client *c, const char *name, struct topics *ret);
 int client_ask_queues(drmq_client *c, const char *name, struct topics *ret);
 /* Looks up one topic, without its offsets. */
 int client_find_topic(drmq_client *c, const char *name, struct drmq_topic_info **ret);
-/* @group is NULL for those that the caller may not see. */
+/* @group is NULL for a reader whose name the caller may not see. */
 typedef void (*reader_visitor_t)(const char *group, void *userdata);
 /* Like drmq_topic_describe(), and visits the groups and committed offsets of each partition. */
 int client_topic_describe(drmq_client *c,
@@ -39,8 +39,9 @@ int client_topic_describe(drmq_client *c,
                           reader_visitor_t each_reader,
                           void *userdata,
                           const struct drmq_topic_info **ret);
-/* Like client_topic_delete() for the first name. The others go in the same entry, and need not exist. With
- * @checks_letters, it returns -EPERM if there are dead letters that the caller cannot see. */
+/* Deletes the first of @names as client_topic_delete() does. The others are deleted by the same
+ * entry, and need not exist. With @checks_letters, it returns -EPERM if there are dead letters that
+ * the caller cannot see. */
 int client_topics_delete(
         drmq_client *c, const char *const *names, size_t n, uint64_t version, bool checks_letters);
 void client_take_partition(drmq_client *c,

@@ -234,7 +234,8 @@ static int take_group(struct groups *gs,
         return take_group_members(gs->client, m, g);
 }
 
-/* The list of leases has a limit, so the totals are compared too. */
+/* Whether the broker has leased messages to @s that it does not have. The totals are compared as
+ * well as the single leases, because the list of leases may be truncated. */
 static bool sharer_lacks_leases(const struct sharer *s, const Drmq__Proto__GroupsResponse *m) {
         for (size_t i = 0; i < m->n_lease; i++) {
                 const Drmq__Proto__GroupLease *l = m->lease[i];
@@ -1185,8 +1186,9 @@ int client_check_no_consumers(drmq_client *c, const char *group, const char *top
         return n <= 0 ? n : check_no_consumer(c, infos, (size_t) n);
 }
 
-/* Like groups_gather(), and adds the first partition of each queue that awaits the group, because the mark of a pause is for that
- * partition. An assumed group counts only if its topic is named, or if it is paused already. */
+/* Like groups_gather(), but also lists the first partition of each queue that awaits the group,
+ * because the mark of a pause is stored for that partition. An assumed group
+ * (drmqd/core/groups/awaited.h) is listed only if @topic is given, or if it is already paused. */
 static int pausable_gather(drmq_client *c,
                            const char *group,
                            const char *topic,
@@ -1386,7 +1388,8 @@ static int reset_single(drmq_client *c,
         if (r < 0)
                 return r;
         n = (size_t) r;
-        /* A partition that was added a moment ago is empty. */
+        /* A partition without an entry in @offsets was added a moment ago and is empty, so its
+         * offset is 0. */
         for (size_t i = 0; i < n; i++)
                 infos[i].first_offset =
                         infos[i].partition < n_offsets ? offsets[infos[i].partition] : 0;

@@ -19,14 +19,17 @@ struct group_summary {
         bool is_awaited; /* the group does not exist yet (drmqd/core/groups/awaited.h) */
         uint64_t n_members, lag, n_due, oldest_due_usec;
         uint64_t n_committed; /* the sum of its committed offsets */
-        /* The rest is only of GROUP_KIND_LEASES. */
+        /* The remaining fields are set only for GROUP_KIND_LEASES. */
         uint64_t n_leased, n_waiting, n_delayed, n_retrying, n_dying;
         uint64_t n_acked, n_redelivered, n_dead, n_expired, n_lost;
-        const char *why_paused, *why_dying; /* NULL unless that is the case */
+        /* Why the group is paused, and what keeps its dead letters from being written. Each is NULL
+         * if it does not apply. */
+        const char *why_paused, *why_dying;
         size_t n_unjoined; /* partitions that the figures leave out (api/jobs/unjoined.h) */
 };
 
-/* A partition that a group reads by offset. Without a committed offset, it has the one where its owner has probably begun. */
+/* A partition that a group reads by offset. If the group has committed none, the position is the
+ * offset at which the partition's owner has probably begun. */
 struct group_offset {
         struct drmq_group_position position;
         uint64_t lag;
@@ -55,7 +58,8 @@ struct overview_query {
         uint64_t wait_usec;   /* as for drmq_groups_survey() */
         bool with_members;    /* of lease groups */
         bool without_ordered; /* ordered groups then have neither members nor their kind */
-        bool with_assumed;    /* an assumed group is otherwise listed only while it is paused */
+        /* Also list assumed groups (drmqd/core/groups/awaited.h) that are not paused. */
+        bool with_assumed;
 };
 
 /* The result lasts until the client's next call. Return: 0; an error of libdrmq. */

@@ -13,7 +13,9 @@ struct entry {
         struct map_node by_names;
         struct group_summary sum;
         struct worker_set workers;
-        uint64_t n_keyless; /* the members on a node that sends no keys, by its fullest partition */
+        /* The number of members on nodes that send no keys of workers: the highest count of any
+         * partition. */
+        uint64_t n_keyless;
         uint32_t n_partitions, n_joined;
         bool has_begun, is_guessed;
 };
@@ -62,7 +64,7 @@ static struct entry *entry_get(struct summaries *s, const char *group, const cha
         return e;
 }
 
-/* It leaves the members, which cannot just be added. */
+/* Adds @part to @sum, except for n_members, because one member can be counted in several parts. */
 static void summary_add(struct group_summary *sum, const struct group_summary *part) {
         sum->kind = MAX(sum->kind, part->kind);
         sum->lag += part->lag;
@@ -171,7 +173,8 @@ static bool is_assumed(const struct entry *e) {
         return !e->has_begun && !e->is_guessed;
 }
 
-/* A group has only some partitions of a topic of dead letters, results or steps. */
+/* Whether a group is expected on every partition of @topic. It is not for topics of dead letters,
+ * results or steps, of which a group has only some partitions. */
 static bool needs_every_partition(const char *topic) {
         char owner[TOPIC_NAME_MAX + 1];
 
@@ -201,7 +204,8 @@ int summaries_finish(struct summaries *s,
                 const struct entry *e = entry_of(i);
                 struct group_summary sum = e->sum;
 
-                /* A new partition of a topic that has other groups assumes one too. */
+                /* Omit an assumed group if its topic has other readers, because it is then assumed
+                 * only on a new partition. Also omit it if it is neither requested nor paused. */
                 if (is_assumed(e) &&
                     (!(with_assumed || sum.why_paused) || has_name(read, n_read, sum.topic)))
                         continue;

@@ -220,7 +220,8 @@ int inquiry_ask_all(struct inquiry *x) {
 
 /* ---- Merging ---- */
 
-/* A leader knows this of its followers, which matters if they do not respond. Their own lists take precedence. */
+/* Adds the problems that a leader reports about its followers, which matters if they do not respond
+ * themselves. If they do, their own lists take precedence. */
 static void add_members(const Drmq__Proto__ShardView *view, struct problem_list *l) {
         for (size_t i = 0; i < view->n_member; i++) {
                 const uint64_t id = view->member[i]->node_id;
@@ -364,7 +365,8 @@ static void add_unreachable(const struct inquiry *x, uint64_t node_id, struct pr
                             node_id);
 }
 
-/* Nodes run these checks too, but each has only its own view of the links. */
+/* Repeats the nodes' checks of failover and links with all responses, because each node has only
+ * its own view of the links. */
 static void check_failover(struct inquiry *x, struct problem_list *l) {
         const bool is_healthy = problem_list_is_healthy(l);
 
@@ -377,7 +379,8 @@ static void check_failover(struct inquiry *x, struct problem_list *l) {
                         problems_of_failover(l, &x->census, v);
         }
         problems_of_links(l, &x->census);
-        /* The responses are from different moments, so only one of them may show a new link. */
+        /* A link that is reported as down may just have come up, because the responses are from
+         * different moments. */
         x->is_settling |= problem_list_count(l, PROBLEM_LINK_DOWN) > 0;
 }
 

@@ -389,7 +389,8 @@ static void report(struct change *x, struct drmq_job_result result) {
 
         for (size_t i = 0; i < ELEMENTSOF(successes); i++)
                 result.is_done |= streq(result.outcome, successes[i]);
-        /* A running job is cancelled too. */
+        /* The outcome "running" is a success for a cancellation, because a running job is cancelled
+         * too. */
         result.is_done |= x->action == DRMQ__PROTO__JOB_ACTION__JOB_CANCEL &&
                           streq(result.outcome, "running");
         if (x->handler && !x->is_following)

@@ -218,7 +218,7 @@ int client_consult_history(drmq_client *c, const char *topic, struct job_descrip
                 d->started_ms = time_of(run->started_ms);
                 d->ended_ms = time_of(run->ended_ms);
         }
-        if (d->has_dead_letter) /* it has given the rest */
+        if (d->has_dead_letter) /* the dead letter has supplied the other fields */
                 return 1;
         d->attempts = MAX(d->attempts, (uint32_t) run->attempt - (run->end == RUN_SNOOZED));
         if (run->end != RUN_DONE && run->end != RUN_DEAD)
@@ -228,7 +228,8 @@ int client_consult_history(drmq_client *c, const char *topic, struct job_descrip
         return 1;
 }
 
-/* A job that was running at its cancellation or expiry may still have finished. */
+/* Whether a job in this state may in fact be done or dead. A job that was running when it was
+ * cancelled or expired may still have finished. */
 static bool may_hide_end(const char *state) {
         return streq(state, "gone") || streq(state, "cancelled") || streq(state, "expired");
 }
@@ -279,7 +280,8 @@ int client_describe_job(drmq_client *c,
         else if ((s.is_done || s.is_dead) && may_hide_end(ret->state))
                 ret->state = s.is_done ? "done" : "dead";
         ret->has_dead_letter = streq(ret->state, "dead") && !s.is_letter_deleted;
-        /* The brokers keep no record of a job without an id. */
+        /* If the end of the job is not known, look it up in the history, because the brokers keep
+         * no record of a job without an id. */
         if (ret->group &&
             ((ret->has_dead_letter && ret->ended_ms == 0) ||
              (ret->attempts == 0 && (may_hide_end(ret->state) || streq(ret->state, "done"))))) {
@@ -295,7 +297,7 @@ int client_describe_job(drmq_client *c,
 struct retry_search {
         drmq_client *client;
         struct retry_counts *counts;
-        uint64_t offset; /* where it continues; 0 after a response: it has ended */
+        uint64_t offset; /* where the search continues; 0 after a response: it has ended */
 };
 
 static int on_retries(int r, const ProtobufCMessage *answer, void *userdata) {

@@ -50,7 +50,8 @@ struct retry_counts {
         uint64_t n_pending, n_succeeded, n_failed;
 };
 
-/* Adds those of the @n_jobs from @first on that had not ended at @since_ms. Return: 0; an error of libdrmq. */
+/* Adds the retried jobs among the @n_jobs from @first on to @counts, unless they had ended by
+ * @since_ms. Return: 0; an error of libdrmq. */
 int client_count_retries(drmq_client *c,
                          const char *topic,
                          const char *group,

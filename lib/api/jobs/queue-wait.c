@@ -18,8 +18,10 @@ struct awaited_partition {
         Drmq__Proto__JobTotals totals; /* of the last poll, if has_totals */
         bool has_totals;
         uint64_t n_unrun[_UNRUN_MAX];
-        uint64_t n_idle_lost;  /* of n_unrun[UNRUN_LOST]: before the group had ended any job */
-        uint64_t n_other_lost; /* deleted unfinished, but not below the end */
+        /* Those of n_unrun[UNRUN_LOST] that were lost before the group had ended any job. */
+        uint64_t n_idle_lost;
+        /* Lost jobs that are not below the awaited end, which may be successors. */
+        uint64_t n_other_lost;
         uint64_t *successors;  /* sorted; at most one for each job record of the shard */
         size_t n_successors, n_allocated;
 };
@@ -59,7 +61,8 @@ static void explain(struct awaited_partition *p, enum unrun kind, uint64_t n, ui
         *n_left -= n;
 }
 
-/* Finds out how the @n jobs have ended that have finished since the last poll (I2). */
+/* Attributes the @n jobs that have finished since the last poll to the ways in which they have
+ * ended (I2). */
 static void
 explain_finished(struct awaited_partition *p, const Drmq__Proto__JobTotals *now, uint64_t n) {
         Drmq__Proto__JobTotals *old = &p->totals;
@@ -74,7 +77,8 @@ explain_finished(struct awaited_partition *p, const Drmq__Proto__JobTotals *now,
         n_ended = now->group_id != 0 ? rise(old->n_ended, now->n_ended)
                                      : MIN(n_trimmed, rise(old->first_offset, now->read_offset));
         n_lost = rise(old->n_lost, now->n_lost);
-        /* A group has not counted the jobs that were deleted before it began. */
+        /* Derive the lost jobs from the other totals if there is no group or a new one, because a
+         * group does not count the jobs that were deleted before it began. */
         if (now->group_id == 0)
                 n_lost = n_trimmed - n_ended;
         else if (!is_same_group && !now->has_gaps)
@@ -86,7 +90,8 @@ explain_finished(struct awaited_partition *p, const Drmq__Proto__JobTotals *now,
         p->n_idle_lost += now->n_ended == 0 ? n_deleted : 0;
         explain(p, UNRUN_LOST, UINT64_MAX, &n_deleted);
         explain(p, UNRUN_EXPIRED, rise(old->n_expired, now->n_expired), &n);
-        /* A queue may already have deleted a cancelled job, together with its mark. */
+        /* Count any remaining jobs that did not end normally as cancelled, because a queue may
+         * already have deleted a cancelled job together with its mark. */
         explain(p,
                 UNRUN_CANCELLED,
                 MAX(rise(old->n_cancelled, now->n_cancelled), now->has_gaps ? 0 : rise(n_ended, n)),
@@ -101,7 +106,8 @@ static uint64_t take_back_expired(struct awaited_partition *p, const Drmq__Proto
 
         if (now->group_id == 0 || now->group_id != old->group_id)
                 return 0;
-        /* The total also falls if expired jobs are deleted, but then the group counts them as lost. */
+        /* Count the fall of n_expired, less the rise of n_lost. n_expired also falls if expired
+         * jobs are deleted, but the group then counts them as lost. */
         n = rise(rise(old->n_lost, now->n_lost), rise(now->n_expired, old->n_expired));
         n = MIN(n, p->n_unrun[UNRUN_EXPIRED]);
         p->n_unrun[UNRUN_EXPIRED] -= n;
@@ -131,7 +137,9 @@ static void sum_unrun(struct queue_wait *w) {
 
                 for (unsigned i = 0; i < _UNRUN_MAX; i++)
                         w->n_unrun[i] += p->n_unrun[i];
-                /* A replaced job is cancelled, but its successor is awaited. It may be deleted before the next poll. */
+                /* Do not count replaced jobs, because their successors are awaited instead. A
+                 * replaced job is cancelled, so it shows as that, or as lost if it was deleted
+                 * before the next poll. */
                 w->n_unrun[UNRUN_CANCELLED] -= n_cancelled;
                 w->n_unrun[UNRUN_LOST] -= MIN(p->n_idle_lost, p->n_successors - n_cancelled);
                 for (const uint64_t *s = p->successors; s && s < p->successors + p->n_successors;

@@ -7,8 +7,9 @@
  *
  *  I1  A dead letter can be retried while the letters are listed. The wait therefore ends only if all jobs are
  *      finished, and have the same successors, both before and after that listing.
- *  I2  A group keeps only totals, which also count later jobs. Each poll therefore explains no more jobs than have
- *      finished since the previous one.
+ *  I2  A group keeps only totals of how its jobs have ended, and those also count jobs that are not
+ *      awaited. Each poll therefore attributes at most as many jobs to those totals as have
+ *      finished among the awaited ones since the previous poll.
  */
 
 #include "base/text/parse.h"

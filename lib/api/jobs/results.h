@@ -101,11 +101,11 @@ int operation_confirm_start(drmq_client *c,
 struct nack {
         bool is_rejected, is_snoozed, is_declined,
                 disables_breaker; /* the last two are as in GroupSettleRequest */
-        bool is_exhausted;        /* likewise */
+        bool is_exhausted;        /* as in GroupSettleRequest */
         uint64_t delay_usec;
         const char *reason;
-        const char *const
-                *reasons; /* optional, instead: one for each receipt, which may be empty */
+        /* Optional, instead of reason: one for each receipt, which may be empty. */
+        const char *const *reasons;
         const struct run_report *runs;
 };
 /* Like drmq_receipts_nack_with_reason(). */
