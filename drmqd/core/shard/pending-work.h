@@ -31,7 +31,8 @@ struct pending_work {
         uint64_t n_failures; /* since the start; an activity that keeps failing has work to do */
 };
 
-/* @key and @subkey identify the item together. They are hashed, so that new items do not always follow the watched one. */
+/* Adds an item to @w. @key and @subkey together identify it. They are hashed into its id, because
+ * new items with rising keys would otherwise always be watched next, and a stuck one never. */
 static inline void pending_work_add(
         struct pending_work *w, uint64_t amount, uint64_t key, uint64_t subkey, uint64_t position) {
         const uint64_t factor = UINT64_C(0x9e3779b97f4a7c15);

@@ -8,7 +8,8 @@
  *  M1  Nothing of the log is touched here; term and vote stay.
  *  M2  Raft hears of damage only when this replica does not lead: a leader hands over first, and leads on
  *      as long as there is nobody to hand over to.
- *  M3  Where there is no other voter, nobody has the bytes: all stays as it is, and the scrubber reports it.
+ *  M3  If there is no other voter, no replica can supply the bytes. The log stays as it is, and
+ *      the scrubber reports the corruption.
  *  M0  First each bad entry is asked for by itself, of any member, and put back where it stood: nobody
  *      else is concerned. Only where that cannot be is the replica damaged, and the rest holds. What a start
  *      found is put back likewise, but until all of it is, the replica counts as damaged.
@@ -34,7 +35,8 @@
 /* So long what was found sound counts as sound. */
 #define LOOK_AGAIN_USEC (60 * USEC_PER_SEC)
 #define HAND_OVER_AGAIN_USEC (1 * USEC_PER_SEC)
-/* A reader may ask again and again for a gap that is an accepted loss. */
+/* The same suspected corruption is reported at most once in this interval, because a reader may
+ * keep asking for a gap that is an accepted loss. */
 #define SUSPECT_AGAIN_USEC (60 * USEC_PER_SEC)
 /* Whoever else can lead does so by then. */
 #define UNLED_USEC (5 * USEC_PER_SEC)
@@ -316,7 +318,8 @@ void shard_mend(struct shard *s, uint64_t index) {
                 shard_take_damage(s, index);
 }
 
-/* The scrubber checks the files until it has a result, and reports what is corrupt. @index: 0 if it is not known. */
+/* Reports possible corruption at entry @index, or anywhere in the log if @index is 0. The scrubber
+ * then checks the files until it has a result, and reports what is corrupt. */
 static void report_suspect(struct shard *s, uint64_t index) {
         const uint64_t first_index = shard_log_first_index(s->log);
 
@@ -520,7 +523,8 @@ bool shard_on_unreadable(struct shard *s, uint64_t index, usec_t begun_usec) {
 }
 
 void shard_pending_repair(const struct shard *s, struct pending_work *w) {
-        /* The leader measures the progress of a replica that waits for files. */
+        /* A replica that waits for files reports no progress here, because the leader measures that
+         * of the transfer. */
         if (s->look || s->mend_index != 0 || s->heals || (s->needs_repair && shard_has_others(s)))
                 pending_work_add(
                         w, 1, s->n_mended, s->sound_usec, s->look ? s->look->checked_index : 0);

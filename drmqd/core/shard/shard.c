@@ -380,7 +380,8 @@ static void on_log_synced(void *userdata, uint64_t index) {
 static void on_log_durable(void *userdata, uint64_t durable_index) {
         struct shard *s = userdata;
 
-        /* A group commit is usually written and synced in one step, and on_log_synced() has ended that event. */
+        /* Return if on_log_synced() has already ended the event for this index. That is the usual
+         * case, because a group commit is written and synced in one step. */
         if (durable_index == s->settled_durable_index && !s->checkpoint_job && s->mark_index == 0) {
                 s->settled_durable_index = 0;
                 return;

@@ -86,8 +86,8 @@ struct shard_events {
         /* Requests may be taken from now on: this replica leads and its no-op is applied (or it
          * found has_gap, and will not lead). */
         void (*on_ready)(void *userdata, struct shard *s);
-        /* We lead, and the no-op is applied. If it returns false, on_ready() waits for shard_resume(). It may
-         * propose. May be NULL. */
+        /* Called when this replica leads and has applied its no-op entry. If it returns false,
+         * on_ready() is deferred until shard_resume(). It may propose entries. May be NULL. */
         bool (*may_be_ready)(void *userdata, struct shard *s);
         /* A checkpoint was written, or failed. */
         void (*on_checkpoint)(void *userdata, struct shard *s, int error);
@@ -117,7 +117,7 @@ struct shard_events {
         /* We lead, and the log's limits are about to delete messages. Returns true if they must wait until
          * the topic settings in this log are current; retention_check() follows. May be NULL. */
         bool (*awaits_policies)(void *userdata, struct shard *s);
-        /* The log has no room for an entry of the leader. May be NULL. */
+        /* Called when the log has no space for an entry from the leader. May be NULL. */
         void (*on_stalled)(void *userdata, struct shard *s);
         /* Returns this node's state of shard 0. May be NULL. */
         const struct state *(*metadata)(void *userdata);
@@ -129,7 +129,8 @@ struct shard_events {
         /* The end of every event that came to the shard from the world: what follows from it has
          * been done. */
         void (*on_event_done)(void *userdata);
-        /* Optional. It replaces on_event_done() for an event that has only queued appends for the followers. */
+        /* Called instead of on_event_done() after an event that has only queued appends for the
+         * followers. May be NULL. */
         void (*on_sent)(void *userdata);
 };
 
@@ -241,7 +242,7 @@ struct shard {
 
         uint64_t next_ticket;
         uint64_t applied_ticket;
-        uint64_t settled_durable_index; /* an event has ended with this much of the log durable */
+        uint64_t settled_durable_index; /* the durable index at the last on_log_synced() */
         uint64_t persisted_ticket;
         uint64_t committed_ticket; /* when persisted ones were last told */
         struct tail tail;          /* what the log has been given */
@@ -344,8 +345,8 @@ struct shard {
         bool is_checkpoint_due; /* the broker's: while it stops */
 
         struct vitals vitals;
-        struct watch_seen seen;            /* watch.c's */
-        struct activity_state *activities; /* report/activities.c's; mem_free() */
+        struct watch_seen seen;            /* owned by watch.c */
+        struct activity_state *activities; /* owned by report/activities.c; mem_free() */
 };
 
 /* Recovers the shard in config->dir. Blocks: start-up only. As shard_log_open(); -EBADMSG also for
@@ -364,7 +365,8 @@ void shard_set_retention(struct shard *s, const struct retention_limits *limits)
 void shard_prepare_stop(struct shard *s);
 /* Begins to campaign, or to wait for a leader. on_ready() follows once it leads. */
 void shard_start(struct shard *s);
-/* Call it if may_be_ready() may have another result, or after raft_set_barred(). */
+/* Call it when may_be_ready() may return another result than before, and after
+ * raft_set_barred(). */
 void shard_resume(struct shard *s);
 
 /* Whether jobs of it are under way that shard_free() would wait for long. */
@@ -373,7 +375,8 @@ static inline bool shard_is_writable(const struct shard *s) {
         return s->is_ready && !s->has_failed;
 }
 bool shard_is_leader(const struct shard *s);
-/* Whether it leads and has applied every entry of earlier terms. Only may_be_ready() keeps it from being writable. */
+/* Whether this replica leads and has applied every entry of earlier terms. It is then writable,
+ * unless may_be_ready() has returned false. */
 bool shard_is_established(const struct shard *s);
 /* Whether it needs nobody else to lead, and nobody else can. */
 bool shard_is_alone(const struct shard *s);
@@ -443,7 +446,8 @@ struct shard_snapshot {
  * @index:      the first entry that may be bad; 0: nobody knows
  * @begun_usec: when reading it began
  *
- * Where others have it, the log is looked at, and repaired if it is bad. Otherwise on_suspect() is called.
+ * If the shard has other replicas, the log is scanned, and repaired if it is corrupt. Otherwise
+ * on_suspect() is called.
  *
  * Return: true: ask another replica, or here again after a while; false: that is how it is, whoever is
  * asked.

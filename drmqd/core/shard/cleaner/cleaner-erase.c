@@ -9,7 +9,8 @@
 
 static const uint8_t text_codes[] = { GROUP_OP_FAILURES, GROUP_OP_PROGRESS, GROUP_OP_JOB_ID_TEXTS };
 
-/* It is much faster than decoding the operations, but may err towards true. */
+/* Whether @e may have the ids or error texts of jobs. Searching for the operation codes is much
+ * faster than decoding the operations, but can give false positives. */
 static bool may_have_texts(const struct entry *e) {
         for (size_t i = 0; e->kind == ENTRY_GROUP && e->body && i < sizeof(text_codes); i++)
                 if (memmem(e->body, e->body_bytes, (const uint8_t[]){ 0, text_codes[i] }, 2))
@@ -41,8 +42,8 @@ bool cleaner_is_erasing(const struct cleaner *c) {
         return c->erased_index > 0 && c->erased_index >= shard_log_first_index(c->shard->log);
 }
 
-/* Shard 0 has the messages of a deleted topic's schedules. A probe could not recognize that after a restart, so the flush
- * begins at once. */
+/* Shard 0 stores the messages of schedules, which must be erased when their topic is deleted. The
+ * flush begins at once, because after a restart a probe could not find out that it is needed. */
 void cleaner_erase_metadata(struct cleaner *c) {
         if (c->shard->number != 0 || !cleaner_is_erasing(c))
                 return;
@@ -54,7 +55,8 @@ void cleaner_erase_metadata(struct cleaner *c) {
                 c->flush_index = c->erase_index = c->shard->state->index;
 }
 
-/* Only a follower that relies on one checkpoint has such a file (I4). If a power cut brings it back, it goes again. */
+/* An older checkpoint that the log does not continue exists only on a follower that relies on a
+ * single checkpoint (I4). If a power cut undoes the unlink, the file is removed again. */
 bool cleaner_drop_checkpoint(struct cleaner *c) {
         struct shard *s = c->shard;
         _cleanup_(mem_freep) char *path = nullptr;

@@ -5,8 +5,9 @@
 #include "base/companions.h"
 #include "base/feature-level.h"
 
-/* A mixed segment adds these points, and any other takes one away. So the cleaner starts if over a quarter of the
- * segments are mixed, but not for topics that are written one after the other. */
+/* A mixed segment adds MIXED_POINTS to cleaner.mixture, and any other segment subtracts one. The
+ * score therefore reaches MIXTURE_ENOUGH, which starts the cleaner, if over a quarter of the
+ * segments are mixed. It does not for topics that are written one after the other. */
 #define MIXED_POINTS 3u
 #define MIXTURE_ENOUGH (3 * MIXED_POINTS)
 
@@ -19,7 +20,8 @@ const struct grouping_hints *cleaner_grouping(const struct cleaner *c) {
                        : NULL;
 }
 
-/* The metadata may lag, or may have forgotten the topic. The partition then counts as a topic of its own. */
+/* If the metadata lacks the partition, because it lags or the topic is deleted, the partition
+ * counts as a topic of its own. */
 void cleaner_describe(void *userdata, struct grouping_item *item) {
         const struct shard *s = userdata;
         const struct topic_partition *tp =
@@ -38,11 +40,12 @@ void cleaner_describe(void *userdata, struct grouping_item *item) {
         else
                 item->kind = GROUPING_STREAM;
 
-        /* A topic that has been purged is likely to be purged again, as those of Kafka Streams are. */
+        /* A topic that has been purged gets the shortest lifetime, because it is likely to be
+         * purged again, as the topics of Kafka Streams are. */
         item->lifetime = p && p->policy.purge_offset > 0 ? 1 : policy->values[POLICY_LOCAL_RETENTION_MS] ?: policy->values[POLICY_RETENTION_MS];
 }
 
-/* Without memory, nothing is found. */
+/* If memory runs out, the pack counts as not mixed. */
 bool cleaner_finds_mixed(const struct cleaner *c, const struct pack *p) {
         _cleanup_(grouping_done) struct grouping g = {};
 
@@ -56,7 +59,9 @@ bool cleaner_finds_mixed(const struct cleaner *c, const struct pack *p) {
         return grouping_plan(&g, &c->hints, GROUPING_WIDE) >= 0 && g.n_groups > 1;
 }
 
-/* The sizes are those of the whole partitions, because the log has no rows to count. */
+/* Whether the partitions that were written after @time_ms belong in separate packs. It uses the
+ * sizes of the whole partitions, because the Raft log has no rows from which to count the recent
+ * bytes. */
 static bool was_mixed_since(const struct cleaner *c, int64_t time_ms) {
         _cleanup_(grouping_done) struct grouping g = {};
 

@@ -57,11 +57,11 @@ struct cleaner {
         bool must_sweep;
         struct store *replaced; /* the store before an installation */
 
-        /* cleaner_prune() */
+        /* The leader's deletions, from cleaner_prune(). */
         struct store_rules leader_rules, leader_gaps;
         uint64_t leader_index, leader_term;
         struct gap_removal *removal; /* of the current task */
-        usec_t removal_usec;         /* not before, after a failure */
+        usec_t removal_usec;         /* after a failure: when to try again */
         bool may_spend_reserve;      /* cleaner_keeps_reserve() */
 
         /* What is due. */
@@ -105,7 +105,8 @@ struct cleaner {
         struct clean_plan plan;
         struct store_rewrite *rewrite;
         bool has_checked_space;
-        unsigned n_rewrites; /* of this task, and their live bytes */
+        /* The number of rewrites in this task. rewritten_bytes has their live bytes. */
+        unsigned n_rewrites;
         uint64_t rewritten_bytes;
         struct log_scan *scan;
         uint64_t found_erased_index;
@@ -116,12 +117,14 @@ struct cleaner {
 
         /* Sorting. */
         bool is_sorting;                          /* the current rewrite has no other reason */
-        bool sorts_to_delete; /* except for the deleted messages of a pack without a slot */
+        /* This sort also removes the deleted messages of a pack without a slot, so it continues
+         * with log.sort=no. */
+        bool sorts_to_delete;
         bool has_memory, compactor_awaits_memory; /* I10 */
         uint64_t shortened_index; /* sort_shorten_log() has considered the log up to here */
         bool is_log_scattered;    /* at that time */
-        unsigned mixture;         /* cleaner_note_segment() has counted the batches up to… */
-        int64_t mixture_ms;       /* …this append time */
+        unsigned mixture;         /* the score that cleaner_note_segment() keeps */
+        int64_t mixture_ms;       /* the append time up to which it has counted */
         uint64_t logged_bytes;    /* by all shards of the node, at logged_usec */
         usec_t logged_usec;
 };
@@ -152,7 +155,8 @@ int cleaner_check_space(const struct cleaner *c);
 bool cleaner_has_ample_space(const struct cleaner *c, uint64_t n_bytes);
 
 /* cleaner-erase.c (I12) */
-/* These two may run in a job. The second knows only the entries that begin with the purge or the deletion. */
+/* These two may run in a job. entry_is_erasure() recognizes a purge or a deletion only if it is the
+ * entry's first operation. */
 bool entry_has_job_texts(const struct entry *e);
 bool entry_is_erasure(const struct entry *e);
 /* On shard 0: acts on an erasure that has been applied. */
@@ -162,9 +166,10 @@ bool cleaner_drop_checkpoint(struct cleaner *c);
 
 /* cleaner-grouping.c */
 void cleaner_describe(void *userdata, struct grouping_item *item);
-/* For pack.usage.is_mixed. */
+/* Whether the topics in @p should be in separate packs. The result is kept in
+ * pack.usage.is_mixed. */
 bool cleaner_finds_mixed(const struct cleaner *c, const struct pack *p);
-/* An estimate of the same for the recent segments of the Raft log. */
+/* Like cleaner_finds_mixed(), as an estimate for the recent segments of the Raft log. */
 bool cleaner_finds_mixed_log(const struct cleaner *c);
 
 /* cleaner-survey.c and cleaner-rewrite.c. These return true if they have started a task. */
@@ -189,7 +194,7 @@ bool sort_must_stop(const struct cleaner *c);
 usec_t sort_pause_usec(struct cleaner *c);
 
 /* cleaner-work.c */
-/* Never 0. */
+/* Returns the current time, which is never 0. */
 usec_t cleaner_now(const struct cleaner *c);
 /* Returns whether @usec has come, and sets the timer if not. */
 bool cleaner_has_come(struct cleaner *c, usec_t usec);

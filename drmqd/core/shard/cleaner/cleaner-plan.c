@@ -6,11 +6,13 @@
 /* Half-dead packs stop waiting if they waste this many segments together. */
 #define WASTE_SEGMENTS 4u
 #define WAIT_USEC_MAX USEC_PER_DAY
-/* A stretch is small below this fraction of a segment. So many in a row are merged. */
+/* A stretch is small if it is below 1/SMALL_FRACTION of a segment. SMALL_RUN small stretches in a
+ * row are merged. */
 #define SMALL_FRACTION 8u
 #define SMALL_RUN 8u
-/* With the default log.clean_within, deleted messages leave the files within a day, or within a week if the rewrite copies
- * more than COPY_RATIO_MAX times what it frees. It begins six hours before that. */
+/* These are multiples of log.clean_within. With its default, deleted messages leave the files
+ * within a day, or within a week if the rewrite copies more than COPY_RATIO_MAX times what it
+ * frees. The rewrite begins EARLY_PERIODS, or six hours, before that limit. */
 #define DAY_PERIODS 144u
 #define WEEK_PERIODS (7 * DAY_PERIODS)
 #define EARLY_PERIODS 36u
@@ -92,7 +94,8 @@ usec_t pack_deleted_left_usec(const struct pack *p, int64_t now_ms, usec_t withi
 static usec_t deleted_due_usec(const struct pack *p, const struct clean_situation *x) {
         if (p->notes.dead_ms == 0 || x->is_short)
                 return USEC_INFINITY;
-        /* Under load, the result soon holds deleted messages again, but the request does not wait for those. */
+        /* A request covers only the deletions up to deleted_index. Under load, a rewritten pack
+         * soon holds deleted messages again, and the request must not wait for those. */
         if (is_requested(p, x) && p->rules_index < x->deleted_index)
                 return 0;
         return p->info.slot.is_set
@@ -118,7 +121,9 @@ struct stretch {
         bool may_merge, is_due;
 };
 
-/* A merge would move the lost ranges of a pack with a slot to where the scrubber does not expect them. */
+/* Adds up the packs of the stretch at @at. If topics are separated, a stretch with lost or corrupt
+ * data is not merged, because that would move its lost ranges to a slot in which the scrubber does
+ * not expect them. */
 static struct stretch
 stretch_at(const struct store *s, size_t at, const struct clean_situation *x, bool is_wasteful) {
         struct stretch sum = { .n_packs = store_stretch_end(s, at) - at,
@@ -159,7 +164,8 @@ static size_t find_small_run(const struct store *s, const struct clean_situation
         return s->n_packs;
 }
 
-/* Adds whole stretches from plan->at on, while they are due, or small if @takes_small, and fit into one. */
+/* Adds whole stretches to the plan, from plan->at on, as long as they fit into one stretch
+ * together. Each must be due, or small if @takes_small. */
 static void add_stretches(const struct store *s,
                           const struct clean_situation *x,
                           bool is_wasteful,
@@ -235,7 +241,8 @@ void clean_plan(const struct store *s, const struct clean_situation *x, struct c
                 plan.at = find_small_run(s, x);
                 add_stretches(s, x, is_wasteful, /* takes_small= */ true, &plan);
         } else {
-                /* Once topics are separated, a small neighbour that is not due would be copied for another topic. */
+                /* If topics are separated, leave out small neighbours that are not due, because
+                 * they would be copied for the deletions of another topic. */
                 if (plan.at == store_stretch_begin(s, plan.at) && !x->is_short && !x->has_shared)
                         add_stretches(s, x, is_wasteful, /* takes_small= */ !x->separates, &plan);
                 if (plan.n_packs == 0) {

@@ -26,7 +26,7 @@ struct clean_situation {
         usec_t within_usec;     /* log.clean_within */
         uint64_t request_index; /* drmqctl clean: packs that begin at or before it do not wait */
         uint64_t deleted_index; /* that request covers the deletions up to this entry */
-        bool separates;         /* the cluster has FEATURE_LEVEL_FLOOR */
+        bool separates;         /* topics are separated; needs FEATURE_LEVEL_FLOOR */
         bool is_short;          /* of disk space: one pack at a time, and no merging */
         bool is_pruning; /* a catch-up waits for space: an eighth of a pack is worth a rewrite */
         bool has_shared; /* another shard lists some of the packs: also one at a time */
@@ -40,8 +40,9 @@ struct clean_plan {
         bool is_requested;   /* something is due that request_index covers */
         bool has_purged; /* a pack in the store holds purged messages, or has not been surveyed */
         bool has_sparse; /* a pack waits that would be due on a full disk */
-        bool has_shared; /* as in the situation */
-        int64_t dead_ms; /* the earliest of all packs; 0: none holds deleted messages */
+        bool has_shared; /* copied from struct clean_situation */
+        /* Since when any pack has held deleted messages; 0 if none holds any. */
+        int64_t dead_ms;
         uint64_t older_bytes;   /* of the packs without a slot */
         uint64_t pending_bytes; /* live in all packs that are due */
         uint64_t dead_bytes;    /* in the whole store */

@@ -90,7 +90,8 @@ static int rewrite_step(struct cleaner_task *t, uint64_t *io_bytes) {
         return store_rewrite_step(c->rewrite, io_bytes);
 }
 
-/* Returns true if the task goes on with the new plan. The shards of a split take turns after each pack (I7). */
+/* Plans a further rewrite for the same task, and returns whether there is one. There is none for
+ * packs that the shards of a split share, because those take turns after each pack (I7). */
 static bool plan_more(struct cleaner *c) {
         if (c->is_sorting || c->plan.has_shared || c->rewritten_bytes >= STORE_SERIES_BYTES_MAX ||
             c->n_rewrites == STORE_SERIES_REWRITES_MAX)
@@ -112,13 +113,14 @@ static int rewrite_commit(struct cleaner_task *t, struct store *next) {
                 return r;
         for (size_t i = store_rewrite_results(c->rewrite, &results); i > 0; i--)
                 results[i - 1]->rules_index = c->rules_index;
-        /* rewrite_done() reports the corruption that the last rewrite has met. */
+        /* End the task if this rewrite has met corruption, so that rewrite_done() reports it. */
         if (store_rewrite_bad_pack(c->rewrite, &row) || !plan_more(c))
                 return 1;
         return begin_plan(c) ?: STORE_TASK_GOES_ON;
 }
 
-/* A pack for which there is no room must not hold back the smaller ones, which a full disk depends on (I11). */
+/* If there was no room to rewrite a pack, only that pack waits for the retry. Smaller ones must not
+ * be delayed, because a full disk depends on them to free space (I11). */
 static void note_rewrite_result(struct cleaner *c, int error) {
         const struct store *store = shard_log_store(c->shard->log);
         const usec_t retry_usec = cleaner_note_result(c, error);
@@ -254,7 +256,8 @@ bool cleaner_try_gaps(struct cleaner *c) {
 
         if (c->leader_gaps.n_rules == 0)
                 return false;
-        /* Only one replaced pack at a time takes its space twice. */
+        /* Wait until the previous pack has been freed, so that only one pack at a time is on the
+         * disk twice. */
         if (c->n_retired > 0 || cleaner_awaits_drop(c)) {
                 cleaner_wake(c, usec_add(cleaner_now(c), CLEANER_POLL_FAST_USEC));
                 return false;

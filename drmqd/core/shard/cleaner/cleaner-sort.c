@@ -15,7 +15,7 @@
 #define MANY_PARTITIONS 32u
 /* A partition with a larger share of the bytes costs little to read wherever it is. */
 #define SHARE_PERCENT_MAX 30u
-/* The scattered batches must make up this fraction of all batches. */
+/* Sorting is worthwhile only if scattered batches make up at least this fraction of the bytes. */
 #define SCATTERED_FRACTION 8u
 /* Sorting leaves room for this many segments. If a backup holds the old file, it also leaves a fraction of the disk. */
 #define SPARE_SEGMENTS 4u
@@ -76,7 +76,8 @@ is_short_lived(const struct cleaner *c, const struct pack_extent *e, uint64_t sh
                           soon_ms);
 }
 
-/* @shard_bytes: see is_short_lived(); if it is 0, short-lived extents count too, and mixed ones do not. */
+/* Whether enough of @p is scattered or mixed to be worth sorting. @shard_bytes is for
+ * is_short_lived(). If it is 0, short-lived extents count too, and being mixed does not count. */
 static bool has_scattered(const struct cleaner *c, const struct pack *p, uint64_t shard_bytes) {
         uint64_t all_bytes = 0, n_bytes = 0;
 
@@ -119,7 +120,8 @@ static bool log_is_scattered(const struct cleaner *c) {
         return is_worth_sorting(c, n_bytes, MIN(all_bytes, SCATTERED_FRACTION * c->segment_bytes));
 }
 
-/* A long log from before this run may be that of an earlier release, whose upgrade must not start to rewrite all of it. */
+/* A mixed log counts only if most of it was written since the node started. A long, older log may
+ * be that of an earlier release, and an upgrade must not start to rewrite all of it. */
 static bool log_needs_sorting(const struct cleaner *c) {
         const struct shard *s = c->shard;
 

@@ -49,7 +49,8 @@ static int survey_step(struct cleaner_task *t, uint64_t *io_bytes) {
         return 0;
 }
 
-/* Returns true if the manifest should record the time, so that a restart does not begin the wait again. */
+/* Notes since when @p has held deleted messages. Returns true if the manifest should record that
+ * time, so that a restart does not begin the wait again. */
 static bool note_deleted(const struct cleaner *c, struct pack *p, bool is_new) {
         const int64_t now_ms = MAX(shard_now_ms(c->shard), INT64_C(1));
 
@@ -77,7 +78,9 @@ static int survey_commit(struct cleaner_task *t, struct store *next) {
                         p->usage.is_mixed = cleaner_finds_mixed(c, p);
                         p->usage.is_padded = pack_is_padded(p);
                 }
-                /* The texts may be those of jobs whose messages were in other files. */
+                /* A pack with ids or error texts of jobs must be erased even if none of its
+                 * messages is, because the texts may belong to erased jobs whose messages were in
+                 * other files. */
                 if (p->notes.has_texts && p->info.first_index <= c->erased_index)
                         p->usage.must_erase = p->usage.has_deleted = true;
                 has_notes |= note_deleted(c, p, is_new);
@@ -89,7 +92,8 @@ static int survey_commit(struct cleaner_task *t, struct store *next) {
                     store_replace(next, i - 1, 1, NULL) < 0)
                         return -ENOMEM;
         }
-        /* A note is not worth a failure on a full disk. The next manifest has it too. */
+        /* New notes alone do not cause a save on a full disk, where it could fail. The next
+         * manifest includes them. */
         return next->n_packs < n_before ||
                (next->pruned_index == 0 && shard_log_store(c->shard->log)->pruned_index > 0) ||
                (has_notes && !shard_log_is_below_reserve(c->shard->log)) || c->has_evicted ||

@@ -226,7 +226,8 @@ static int adopt_commit(struct cleaner_task *t, struct store *next) {
         struct cleaner *c = cleaner_of_work(t);
         size_t n = 0;
 
-        /* The state of a pruned replica still has the partitions that its leader has dropped. */
+        /* Forget the partitions that have no rule, unless the replica is pruned. Its state then
+         * still has the partitions that its leader has dropped. */
         for (size_t i = 0; i < next->n_partitions; i++)
                 if (next->pruned_index > 0 || store_rule(&c->rules, next->partitions[i].id))
                         next->partitions[n++] = next->partitions[i];
@@ -377,7 +378,8 @@ static void probe_done(struct cleaner_task *t, int error) {
                 return;
         }
 
-        /* I12. After a restart, only the probe knows of the erasure, and it may have stopped before that entry. */
+        /* I12. After a restart, erased_index is 0, and only the probe knows of an erasure. It may
+         * have stopped before the erasing entry, so assume the latest possible index. */
         if (c->found_purged && c->erased_index == 0)
                 c->found_erased_index = c->rules_index;
         if (c->found_erased_index > c->erased_index) {
@@ -587,12 +589,16 @@ void cleaner_choose(struct cleaner *c) {
 
         cleaner_on_applied(c);
         sort_shorten_log(c);
-        /* A replica that is behind may never learn that its last entries are committed. */
+        /* While pruning, flush only applied entries, because a replica that is behind may never
+         * learn that its last entries are committed. */
         if (cleaner_is_pruning(c))
                 c->flush_index = MIN(c->flush_index, cleaner_applied_end(c));
         else if (!c->shard->state->policies.is_enabled && shard_is_writable(c->shard))
-                cleaner_log_entry(c); /* a pruned replica was recovered without its leader */
-        /* A new segment could take the space that the manifest needs for freeing the old ones. */
+                /* Enable the policies, which a pruned replica lacks if it was recovered without its
+                 * leader. */
+                cleaner_log_entry(c);
+        /* While pruning, adopt the closed segments before flushing. A flush opens a new segment,
+         * which could take the space that the manifest needs to free the old ones. */
         if (c->flush_index > 0 &&
             !(cleaner_is_pruning(c) && cleaner_unadopted_bytes(c, adoptable_index(c)) > 0))
                 continue_flush(c);

@@ -316,7 +316,8 @@ void cleaner_on_applied(struct cleaner *c) {
         const struct policies *ps = &state->policies;
         const bool is_first = c->enabled_index == 0;
 
-        /* The record of the leader's deletions is no longer needed. */
+        /* The state has caught up with the leader's deletions, so start a survey, which removes
+         * their record from the manifest. */
         if (shard_log_store(c->shard->log)->pruned_index > 0 && !shard_is_pruned(c->shard) &&
             !cleaner_is_pruning(c) && !c->must_survey && c->phase == CLEANER_IDLE) {
                 c->must_survey = true;
@@ -427,7 +428,8 @@ void cleaner_status(const struct cleaner *c, struct cleaner_status *ret) {
         ret->is_cleaning |= c->awaits_barrier || c->awaits_policies;
         if (ret->error == 0)
                 ret->error = c->barrier_error;
-        /* The leader applies the policies by itself later. */
+        /* The error is reported only for a limited time, because the leader applies the policies
+         * later without a request. */
         if (ret->error == 0 &&
             io_now(c->shard->io) < usec_add(c->policies_usec, RETENTION_DOUBT_USEC))
                 ret->error = c->policies_error;

@@ -34,8 +34,9 @@
  *      rewrites do without it, and then read small batches one by one.
  *  I11 Leases and acknowledgements take space long before they free any. On a full disk, the log is therefore
  *      flushed every few MiB, and is paced until that is done.
- *  I12 Checkpoints and other entries repeat the ids and error texts of jobs. A purge or a deletion therefore causes a flush
- *      even if the log has none of its messages, and a rewrite of the earlier segments that have such texts.
+ *  I12 The ids and error texts of jobs are also stored outside their messages, in checkpoints and
+ *      in other entries. A purge or a deletion therefore causes a flush even if the log has none of
+ *      the erased messages. It also causes a rewrite of the earlier segments that have such texts.
  */
 
 #include "base/list.h"
@@ -119,9 +120,10 @@ void cleaner_check(struct cleaner *c);
 void cleaner_on_applied(struct cleaner *c);
 /* Frees now what is worth freeing, without the usual delays: drmqctl clean. */
 void cleaner_request(struct cleaner *c);
-/* The status shows a request from now on, while the leader applies the policies that are due. */
+/* Makes the status show a request as running while the leader applies the policies that are due. */
 void cleaner_expect_request(struct cleaner *c);
-/* Ends that wait with cleaner_request(). @error: why some policies were not applied, for the status; or 0. */
+/* Ends the wait that cleaner_expect_request() began, and calls cleaner_request(). @error is 0, or
+ * the reason why some policies were not applied, which the status reports. */
 void cleaner_resume_request(struct cleaner *c, int error);
 /* Whether the Raft log still has the entry that last erased something (I12). */
 bool cleaner_is_erasing(const struct cleaner *c);

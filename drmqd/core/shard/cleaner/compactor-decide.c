@@ -76,7 +76,8 @@ static int tally_compare(const void *key, const void *tally) {
         return CMP(*(const uint64_t *) key, ((const struct tally *) tally)->partition->id);
 }
 
-/* It goes through the shorter of the two lists. */
+/* Adds the extents of @p to the tallies. It iterates over the shorter of the two lists, and
+ * searches the other. */
 static void count_pack(const struct pack *p, struct tally *tallies, size_t n) {
         for (size_t i = 0; i < MIN(n, p->n_extents); i++) {
                 const struct pack_extent *e = n < p->n_extents

@@ -82,7 +82,8 @@ static void survey_partition(struct compactor *k, struct partition *p) {
 void compactor_survey(struct compactor *k) {
         const struct state *state = k->shard->state;
 
-        /* A checkpoint does not show whether the leader has served the request. */
+        /* If a checkpoint has replaced the state, repeat the request, because the checkpoint does
+         * not show whether the leader has served it. */
         if (k->was_replaced && k->request_index > 0)
                 k->request_index = state->index;
         k->was_replaced = false;

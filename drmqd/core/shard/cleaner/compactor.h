@@ -62,7 +62,7 @@ bool compactor_report(const struct compactor *k, struct compactor_report *ret);
 void compactor_on_report(struct compactor *k, const struct compactor_report *report);
 /* On the leader: whether compactor_decide() is likely to write something. */
 bool compactor_is_due(const struct compactor *k);
-/* Makes the next compactor_decide() examine the partitions, whatever was foreseen. */
+/* Makes the next compactor_decide() examine the partitions, even if none was expected to be due. */
 void compactor_hurry(struct compactor *k);
 /* Writes the operations that are due. @trusted_ms: the longest age that the clock can be trusted for. */
 void compactor_decide(struct compactor *k, uint64_t trusted_ms, struct byte_writer *ops);

@@ -8,7 +8,7 @@
 #include "drmqd/core/shard/cleaner/cleaner-internal.h"
 #include "log/store/gaps.h"
 
-/* ---- Those of the state ---- */
+/* ---- The deletions of the replica's own state ---- */
 
 static int add_rule(struct store_rules *rules, const struct partition *p, bool may_evict) {
         const uint64_t evicted_offset = may_evict ? p->cold.local_offset : 0;
@@ -64,7 +64,7 @@ int deletions_of_state(const struct state *state, bool may_evict, struct store_r
         return r < 0 ? r : add_held(rules, seed, &n_held, UINT64_MAX);
 }
 
-/* ---- Those of the leader ---- */
+/* ---- The leader's deletions ---- */
 
 bool shard_is_pruned(const struct shard *s) {
         return s->state->index < shard_log_store(s->log)->pruned_index && shard_has_others(s);
@@ -73,7 +73,8 @@ bool shard_is_pruned(const struct shard *s) {
 bool shard_pruned_in_vain(const struct shard *s, const struct entry *e) {
         const struct store *store = shard_log_store(s->log);
 
-        /* The cleaner may be writing its first manifest. */
+        /* Use the cleaner's next version of the store if that is pruned, because the first manifest
+         * to record it may still be being written. */
         if (s->cleaner->task && s->cleaner->next && s->cleaner->next->pruned_index > 0)
                 store = s->cleaner->next;
         return e->index < store->pruned_index
@@ -98,7 +99,8 @@ void shard_revoke_pruning(struct shard *s) {
 bool cleaner_is_pruning(const struct cleaner *c) {
         const struct state *state = c->shard->state;
 
-        /* After an entry of a later term, the leader's last entry can no longer follow (R5). */
+        /* Pruning also ends when an entry of a later term has been applied, because the leader's
+         * last entry cannot follow that one (R5). */
         return state->index < c->leader_index && state->term <= c->leader_term;
 }
 
@@ -113,7 +115,8 @@ int cleaner_take_rules(struct cleaner *c, bool may_evict) {
                 return deletions_of_state(c->shard->state, may_evict, &c->rules);
         }
 
-        /* A new leader may need this replica before it can apply all that the last one had. */
+        /* Keep the higher index. A new leader may report a lower one than its predecessor, because
+         * it may need this replica before it can apply all of those entries. */
         c->next->pruned_index = MAX(c->leader_index, store->pruned_index);
         c->next->pruned_term =
                 c->leader_index > store->pruned_index ? c->leader_term : store->pruned_term;
@@ -151,7 +154,8 @@ bool cleaner_prune(struct cleaner *c,
 
         if (s->install || shard_is_damaged(s) || index <= s->state->index)
                 return false;
-        /* A later record would hide that the earlier deletions were lost (R5). */
+        /* Reject the deletions of another term, because recording them would hide a loss of the
+         * entries that the earlier deletions rely on (R5). */
         if (shard_is_pruned(s) && term != store->pruned_term && shard_may_lose_entries(s))
                 return false;
 
