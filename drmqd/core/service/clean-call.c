@@ -5,7 +5,7 @@
 #include "drmqd/core/node/route.h"
 
 static constexpr unsigned FEATURE_LEVEL_CLEAN_CALL = 15;
-/* Together, the attempts outlast an election. */
+/* The attempts together take longer than an election, so that they can reach a new leader. */
 static constexpr unsigned ATTEMPTS_MAX = 20;
 static constexpr usec_t RETRY_USEC = 200 * USEC_PER_MSEC;
 
@@ -33,7 +33,8 @@ static void call_leader(struct clean_call *c) {
                                                 .message = &q });
 }
 
-/* The response can arrive while the shard applies an entry, so the timer continues. */
+/* The next step runs from the timer, because the response can arrive while the shard is applying an
+ * entry. */
 static void on_response(struct node_call *call, struct node_response *response) {
         struct clean_call *c = CONTAINER_OF(call, struct clean_call, call);
         const usec_t now = io_now(c->broker->io);

@@ -124,7 +124,8 @@ fill_status(const struct broker *b, const struct shard *s, Drmq__Proto__CleanerS
 
         shard_log_stats(s->log, &log);
         cleaner_status(s->cleaner, &c);
-        /* Shard 0 has no row of its own. */
+        /* Shard 0 has no row of its own in the status, so its cleaner is reported with each data
+         * shard. */
         cleaner_status(broker_metadata(b)->cleaner, &metadata);
         c.is_cleaning |= metadata.is_cleaning;
         if (c.error == 0 && cleaner_is_erasing(broker_metadata(b)->cleaner))

@@ -32,17 +32,21 @@ struct candidate {
         struct map_node by_id;
         struct heap_node by_due; /* enforcer.due, by wall-clock time in ms */
         struct trim_notes notes;
-        uint64_t sweep;     /* the number of the last one that has examined it */
+        uint64_t sweep;     /* the number of the last sweep that examined it */
         uint64_t sweep_end; /* the partition's next offset at that time */
 };
 
 /* I4 */
 struct sweep {
-        struct list waiters, next_waiters; /* it runs while the first has any */
+        /* The sweep runs while it has waiters. Requests that arrive meanwhile go to
+         * next_waiters. */
+        struct list waiters, next_waiters;
         uint64_t number;
         uint64_t next_id, end_id; /* the partitions that are left */
         uint64_t taken_id; /* next_id after this round; 0: the round is not part of the sweep */
-        bool is_waiting;   /* for a new queue, so the next round need not hurry */
+        /* A new queue cannot delete its finished jobs yet, so the next round need not start at
+         * once. */
+        bool is_waiting;
         int error;
 };
 
@@ -292,7 +296,8 @@ static void sweep_begin_if_wanted(struct sweep *x) {
         x->error = 0;
 }
 
-/* I3. No message is older than its topic. */
+/* I3. Whether the clock may be trusted to expire messages. It checks the age of each topic that has
+ * messages, because no message is older than its topic. */
 static bool may_trust_expiry(const struct enforcer *e, int64_t now_ms) {
         const uint64_t max_ms = trusted_ms(e);
 
@@ -300,7 +305,8 @@ static bool may_trust_expiry(const struct enforcer *e, int64_t now_ms) {
                 const struct partition *p = CONTAINER_OF(n, struct partition, by_id);
                 const struct topic_partition *tp = state_topic_partition(metadata_of(e), p->id);
 
-                /* A negative age becomes a large one. */
+                /* The cast makes a negative age a large one, so a topic from the future is not
+                 * trusted. */
                 if (tp && p->first_offset < p->next_offset &&
                     (uint64_t) (now_ms - tp->topic->created_ms) > max_ms)
                         return false;
@@ -308,7 +314,8 @@ static bool may_trust_expiry(const struct enforcer *e, int64_t now_ms) {
         return true;
 }
 
-/* The expiry times are rounded up, so messages may have expired before the first of them. */
+/* Logs the expiry of messages even if no expiry time is due. The times are rounded up, so messages
+ * may have expired before the first of them. */
 static void sweep_expiry(struct enforcer *e, int64_t now_ms) {
         const struct policies *ps = &e->shard->state->policies;
 
@@ -357,7 +364,8 @@ static void sweep_take(struct enforcer *e, int64_t now_ms) {
         x->taken_id = n ? CONTAINER_OF(n, struct partition, by_id)->id : UINT64_MAX;
 }
 
-/* The next round continues with the first partition that is not finished. */
+/* Notes the result of a task. If its partition has more to delete, the sweep's next round continues
+ * with that partition. */
 static void sweep_note_task(struct enforcer *e, const struct trim_task *t) {
         const struct candidate *c = CONTAINER_OF(t->notes, struct candidate, notes);
         const struct partition *p = state_partition(e->shard->state, c->notes.partition_id);
@@ -377,7 +385,8 @@ static void sweep_note_task(struct enforcer *e, const struct trim_task *t) {
         }
 }
 
-/* A round that a change of the settings has cancelled is repeated. */
+/* Ends a round of the sweep. If a change of the settings has cancelled the round (-ECANCELED), it
+ * is repeated. */
 static void sweep_end_round(struct enforcer *e, int error) {
         struct sweep *x = &e->sweep;
 

@@ -10,7 +10,7 @@
 /* The list is searched for each lease. */
 #define CACHED_MAX 128u
 constexpr size_t UNPACKED_BYTES_MAX = EXCERPTS_BYTES_MAX / 2;
-/* A compressed batch with this many records is worth an entry, however small it is. */
+/* A compressed batch with this many records is cached, however small it is. */
 constexpr int32_t COMPRESSED_RECORDS_MIN = 256;
 /* An excerpt may have this size even if the compressed batch is smaller. */
 constexpr size_t SMALL_EXCERPT_BYTES = 64 << 10;
@@ -89,7 +89,7 @@ static void on_expired(_unused_ struct io_timer *t, void *userdata) {
         struct broker *b = userdata;
 
         b->excerpts->is_expired = true;
-        if (!b->excerpts->unpacking) /* the event loop does not wait for the job */
+        if (!b->excerpts->unpacking) /* a running job is not waited for */
                 excerpts_clear(b);   /* I2 */
 }
 
@@ -101,7 +101,8 @@ static int unpack_run(struct io_job *job) {
         return r < 0 ? r : excerpt_source_unpack(&v, e->room_bytes, &e->unpacking->source);
 }
 
-/* A batch that has failed gets an entry too, so that it is not tried for each lease. */
+/* A batch that could not be decompressed is cached too, so that it is not tried again for each
+ * lease. */
 static void unpack_done(struct io_job *job, int) {
         struct excerpts *e = CONTAINER_OF(job, struct excerpts, job);
 
@@ -111,7 +112,7 @@ static void unpack_done(struct io_job *job, int) {
                 excerpts_clear(e->broker);
 }
 
-/* Takes @c. */
+/* Decompresses @batch in a job. Takes ownership of @c. */
 static void unpack_begin(struct excerpts *e, struct cached *c, struct slice batch) {
         e->unpacking = c;
         e->packed = slice_ref(batch);
@@ -192,7 +193,8 @@ bool excerpts_add(struct broker *b,
         return !is_compressed;
 }
 
-/* A large part of a compressed batch would be longer than the whole. */
+/* Whether to send an excerpt of @n_records. Excerpts are not compressed, so a large one could be
+ * longer than the whole compressed batch. */
 static bool is_worth_cutting(const struct cached *c, uint64_t n_records) {
         const struct batch_view *v = excerpt_source_view(c->source);
 

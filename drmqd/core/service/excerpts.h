@@ -8,8 +8,9 @@
  *  I1  The cache of a node takes at most EXCERPTS_BYTES_MAX. Readers get copies, so they keep nothing in it.
  *  I2  No batch is cached for longer than EXCERPTS_USEC. An idle node therefore has no cache, and a batch
  *      that the cleaner has rewritten is soon read again.
- *  I3  A compressed batch is decompressed in a job, one at a time, and is sent whole until then. It displaces no
- *      other batch, so that more of them than the cache can hold are not decompressed over and over.
+ *  I3  A compressed batch is decompressed in a job, one at a time, and is sent whole until then. It
+ *      never evicts another batch from the cache. Otherwise, if more compressed batches were in use
+ *      than the cache can hold, they would be decompressed over and over.
  */
 
 #include "log/read/reader.h"

@@ -73,11 +73,13 @@ static void fetch_fill_header(const struct fetch *f,
                 if (item->error == DRMQ_ERROR_NONE && !item->read && item->n_dead == 0 &&
                     f->n_slices > 0 && !item->entry)
                         continue;
-                /* A session's next fetch begins with the partitions that this one has not reached. */
+                /* Omit the partitions of a session that this fetch has not reached. The session's
+                 * next fetch begins with them. */
                 if (item->entry && item->entry->reported != 0 && item >= f->items + f->at &&
                     f->n_slices > 0)
                         continue;
-                /* A split or a deletion may have taken the partition during the read, and its bounds with it. */
+                /* Route the partition again, because a split or a deletion may have removed it
+                 * during the read. Its bounds are then unknown. */
                 if (item->error == DRMQ_ERROR_NONE)
                         item->error = broker_route(f->broker, item->partition_id, &s);
                 drmq__proto__fetch_partition__init(p);

@@ -112,7 +112,7 @@ static inline struct fetch_item *fetch_requested_item(const struct fetch *f, siz
         return f->items + (i < f->n_rotated ? f->n_items + i : i) - f->n_rotated;
 }
 
-/* Whether a member's item has the same partition and group as the previous one. */
+/* Whether a member's item has the same partition and group as the previous item. */
 static inline bool fetch_item_is_further_run(const struct fetch *f, const struct fetch_item *item) {
         return f->member != 0 && item > f->items && item[-1].partition_id == item->partition_id &&
                item[-1].group_id == item->group_id;
@@ -160,9 +160,9 @@ void fetch_on_pending(struct fetch *f);
 /* ---- Responses (fetch-answer.c). Each of these frees the fetch. ---- */
 
 void fetch_answer(struct fetch *f);
-/* The node is out of memory. */
+/* Fails the fetch because the node is out of memory. */
 void fetch_fail(struct fetch *f);
-/* The node is stopping. */
+/* Rejects the fetch because the node is stopping. */
 void fetch_refuse(struct fetch *f);
 
 /* ---- Of receives (fetch-receive.c), whose leases have one message each ---- */

@@ -15,7 +15,8 @@
 #define READS_IN_TURN_MAX 64u
 /* The size of the table of hints, as a power of two. A collision costs a search of the index. */
 #define HINTS_BITS 12u
-/* A reader that returns this soon from the other replicas has found nothing there. */
+/* If a reader that was sent to other replicas returns within this time, it has found nothing
+ * there. */
 #define SENT_ON_USEC (1 * USEC_PER_SEC)
 
 /* I4 */
@@ -185,7 +186,8 @@ static bool fetch_item_check(struct fetch *f,
                 partition_bounds(f->broker, item->partition_id, &first, &next);
                 if (item->offset >= next && item->offset >= first &&
                     !shard_knows_its_end(*ret_shard))
-                        /* the offset may have been lost */
+                        /* The offset may have been lost with the end of the log, so it is not
+                         * reported as out of range. */
                         item->error = fetch_unreadable(f, item);
                 else if (f->from_leader && !shard_is_established(*ret_shard))
                         item->error = broker_refusal(f->broker, *ret_shard);
@@ -411,7 +413,8 @@ void fetch_read(struct fetch *f) {
         else if (f->broker->stage != BROKER_SERVING)
                 fetch_refuse(f);
         else if (f->has_waited) {
-                /* Nothing that was read can be sent, and messages may have arrived during the job. */
+                /* Read again, because nothing that was read can be sent, and messages may have
+                 * arrived during the job. */
                 fetch_rewind(f);
                 fetch_read(f);
         } else

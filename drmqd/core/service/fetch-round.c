@@ -104,7 +104,9 @@ static bool plan_is_full(const struct round_plan *plan) {
                plan->n_segments >= SEGMENTS_MAX || plan->min_bytes >= plan->round->max_bytes;
 }
 
-/* A read-ahead also takes messages that must be found through the index, if they fill the item's part. */
+/* Finds the layout of the partition's messages in @range, and returns whether the round should read
+ * them. A read-ahead also accepts messages that must be looked up in the index, if there are enough
+ * of them to fill the item's max_bytes. */
 static bool locate(const struct round *r,
                    const struct fetch_item *item,
                    const struct shard *s,
@@ -149,7 +151,8 @@ bool round_plan_offer(struct round_plan *plan,
         if (!p || offset < p->first_offset || offset >= limit || plan_is_full(plan) ||
             !locate(r, item, s, p, (struct offset_range){ offset, limit }, &layout))
                 return false;
-        /* A run that is shorter than a batch is probably served as an excerpt of a cached one. */
+        /* Leave out a run that is shorter than a batch, because it will probably be served as an
+         * excerpt of a cached batch. */
         if (item->fetch->accepts_excerpts && layout.batch_bytes >= EXCERPTS_BATCH_BYTES_MIN &&
             limit - offset < layout.batch_bytes / layout.message_bytes)
                 return false;
@@ -410,7 +413,8 @@ static bool should_read_ahead(const struct fetch *f) {
 
         if (f->chain != 0)
                 return false;
-        /* While other readers are served, the batches would leave the processor's cache before they are sent. */
+        /* Do not read cached messages ahead for a Kafka consumer while other readers are served,
+         * because the batches would leave the processor's cache before they are sent. */
         if (f->is_kafka && !round_has_used_disk(f->round) &&
             (b->n_fetch_jobs > 0 || (b->read_ahead && b->read_ahead->n_rounds > 0)))
                 return false;
@@ -440,7 +444,8 @@ void read_ahead_start(struct fetch *f, size_t max_bytes) {
 
         r->job = (struct io_job){ .run = ahead_run, .done = ahead_done };
         r->timer = (struct io_timer){ .on_timer = ahead_begin, .userdata = r };
-        /* If the client is the slower side, the response is written first. */
+        /* If the fetch has not waited for a job, the client is the slower side. The reads then
+         * start from a timer, so that the response is written first. */
         if (f->has_waited ? !create_reads(r) : io_timer_set(b->io, &r->timer, io_now(b->io)) < 0)
                 return;
         budget_charge_forced(&b->fetches, r->max_bytes);

@@ -37,7 +37,7 @@ bool round_plan_offer(struct round_plan *plan,
 /* Returns the result of the first read, which round_take_first() then passes to the caller. */
 int round_run(struct round *r, bool may_block);
 struct log_read *round_take_first(struct round *r);
-/* These accept NULL. The first returns a successful read for the item, or NULL. */
+/* These three accept NULL for @r. round_take() returns a successful read for the item, or NULL. */
 struct log_read *round_take(struct round *r, const struct fetch_item *item, uint64_t limit);
 bool round_is_empty(const struct round *r);
 bool round_has_used_disk(const struct round *r);
@@ -45,7 +45,8 @@ bool round_has_used_disk(const struct round *r);
 size_t round_part_bytes(const struct round *r);
 struct round *round_free(struct round *r);
 
-/* Call it when the fetch has all its reads. @max_bytes: of the next response */
+/* Starts to read the next response, if that is worthwhile. Call it when the fetch has all its
+ * reads. @max_bytes is the size limit of the next response. */
 void read_ahead_start(struct fetch *f, size_t max_bytes);
 /* Gives the fetch the round that was read ahead for it, if there is one. Returns -EAGAIN while that is being read. */
 int read_ahead_adopt(struct fetch *f);

@@ -72,5 +72,5 @@ bool fetch_session_put(struct fetch_session *x,
 size_t fetch_session_load(struct fetch_session *x);
 /* Makes the entry the last pending one. */
 void fetch_entry_set_pending(struct fetch_entry *e);
-/* Makes it the first pending one. */
+/* Moves @e to the front of its session's pending entries. */
 void fetch_entry_set_first(struct fetch_entry *e);

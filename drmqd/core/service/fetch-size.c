@@ -4,11 +4,15 @@
 #include "drmqd/core/node/core.h"
 #include "drmqd/core/service/fetch-internal.h"
 
-/* With less, the work for each partition would outweigh the saving. */
+/* A response may have at least this much for each partition. With less, the work for each partition
+ * would cost more than a small response saves. */
 #define PARTITION_BYTES ((size_t) 16 << 10)
-/* At 1 GB/s, a response takes at least ten round trips. */
+/* A response may have this many bytes for each microsecond of the round trip, so that at 1 GB/s it
+ * lasts for at least ten round trips. */
 #define BYTES_PER_RTT_USEC 10000u
-/* A proxy hides the round trip. The limit never holds a consumer below this many MB/s. */
+/* A response may have this many bytes for each microsecond since the previous one, so that the
+ * limit never slows a consumer below this many MB/s. That is needed because a proxy hides the real
+ * round trip. */
 #define BYTES_PER_PAUSE_USEC 200u
 
 size_t fetch_size(const struct fetch *f) {
@@ -32,7 +36,8 @@ size_t fetch_size_adapt(const struct fetch *f) {
         n = round_has_used_disk(f->round) ? 2 * f->n_bytes : f->n_bytes / 4 * 3;
         n = MAX(n, MAX(FETCH_SMALL_BYTES, f->n_items * PARTITION_BYTES));
         n = MAX(n, 2 * f->min_bytes);
-        if (f->n_bytes >= FETCH_SMALL_BYTES / 2) /* this takes a system call */
+        /* Asking for the round trip takes a system call, so small responses skip it. */
+        if (f->n_bytes >= FETCH_SMALL_BYTES / 2)
                 n = MAX(n,
                         (size_t) MIN(io_stream_segments(c->stream).rtt_usec, USEC_PER_SEC / 10) *
                                 BYTES_PER_RTT_USEC);

@@ -16,5 +16,6 @@ struct fetch;
 
 /* Returns how much the fetch should read now. */
 size_t fetch_size(const struct fetch *f);
-/* Call it when the fetch responds. Returns the likely size of the connection's next one. */
+/* Sets the size limit of the connection's next response, and returns that response's likely size.
+ * Call it when the fetch responds. */
 size_t fetch_size_adapt(const struct fetch *f);

@@ -92,7 +92,8 @@ static int fetch_item_watch(struct fetch *f, struct fetch_item *item) {
 
         if (fetch_item_is_further_run(f, item))
                 return 0; /* the previous item has the watch */
-        /* An item that cannot be routed has an error, so its fetch does not park. */
+        /* Routing should not fail here, because such an item would have an error, and its fetch
+         * would not park. */
         if (broker_route(f->broker, item->partition_id, &s) != DRMQ_ERROR_NONE)
                 return -ENXIO;
         if (f->member != 0) {

@@ -107,7 +107,7 @@ static void fetch_on_gone(struct request *r) {
         request_drop(r);
 }
 
-/* The budget */
+/* ---- The budget ---- */
 
 /* @n_bytes: so many of what is charged do not count. */
 static bool is_exceeded(const struct budget *fetches, size_t n_bytes) {

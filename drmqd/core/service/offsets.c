@@ -153,7 +153,9 @@ static void query_on_read(struct query *q, int r) {
                 const enum drmq_error error =
                         partition_bounds(q->broker, a->partition_id, &first, &next);
 
-                if (error != DRMQ_ERROR_NONE) /* the offset may be below the unknown first one */
+                /* Without the partition's first offset, the offset that was found might be below
+                 * it, so the query fails. */
+                if (error != DRMQ_ERROR_NONE)
                         query_refuse(q, error);
                 slices = log_read_slices(q->read, &n);
                 assert(n > 0);
@@ -206,7 +208,8 @@ static int query_search(struct query *q) {
                 const enum drmq_error error = broker_route(q->broker, t->partition_id, &s);
                 const int r = error == DRMQ_ERROR_NONE ? timestamp_search_step(q->broker, s, t) : 0;
 
-                /* Only one search at a time loads cold data, so that they do not evict each other's. */
+                /* Only one search at a time loads cold data, so that the searches do not evict each
+                 * other's data from the cache. */
                 if (needs_job ? r == -EREMOTE : cold_await(q->broker, &q->cold, r, query_on_cold))
                         break;
                 needs_job |= r > 0;

@@ -270,8 +270,9 @@ static bool try_hash(struct produce_keys *ks,
         return is_duplicate(ks, h, is_named && !h->shares_ids);
 }
 
-/* Like try_hash(), for an id that all users share. The sender's own hash is tried first, because it may have used the id
- * before the topic had the setting, or before FEATURE_LEVEL_QUEUE_IDS. */
+/* Like try_hash(), for an id that all users share. The caller tries the sender's own hash first,
+ * because the sender may have used the id before the topic had that setting, or before
+ * FEATURE_LEVEL_QUEUE_IDS. */
 static bool try_shared(struct produce_keys *ks, const struct hasher *h, const void *id, size_t n) {
         uint8_t digest[AUTH_PROOF_BYTES];
 
@@ -487,7 +488,9 @@ static bool shares_ids(const struct request *r, const Drmq__Proto__ProduceKey *q
         return t && t->policy.policy.values[POLICY_SHARED_IDS];
 }
 
-/* A shard that has such ids proves the feature level, even if this node's replica of shard 0 lags. */
+/* Whether the request has de-duplication ids of SQS, and the cluster supports them. If the shard
+ * already stores such ids, the cluster has the feature level, even if this node's replica of shard
+ * 0 lags. */
 static bool
 has_queue_ids(const struct request *r, const struct shard *s, const Drmq__Proto__ProduceKey *q) {
         return q->is_id && !q->until_finished && q->max_age_ms == QUEUE_ID_AGE_MS &&
@@ -496,7 +499,8 @@ has_queue_ids(const struct request *r, const struct shard *s, const Drmq__Proto_
                 s->state->keys.queue_ids.n_keys > 0);
 }
 
-/* The ids of a stream never become free, so their tokens are not stored. */
+/* Whether the topic is a queue. Tokens are stored only for queues, because the ids of a stream
+ * never become free. */
 static bool has_queue(const struct produce_keys *ks, const struct shard *s) {
         const struct topic *t =
                 state_topic_partition(broker_metadata_state(ks->broker), ks->topic_id)->topic;
@@ -559,7 +563,8 @@ int produce_keys_new(const struct request *r,
         ks->takes_id = ks->until_finished && q->takes_id;
         ks->has_tokens =
                 ks->records_jobs && !ks->until_finished && q->n_token > 0 && has_queue(ks, s);
-        /* Any login may repeat the row of an outbox. */
+        /* Tokens are shared among all users, because any login may send the same row of an outbox
+         * again. */
         h.shares_tokens |= ks->has_tokens || ks->takes_id;
         scope_init(&h.by_name, topic, strlen(topic) + 1, user, q->is_id);
         scope_init(&h.by_id, &id, sizeof(id), user, q->is_id);
@@ -646,7 +651,8 @@ static size_t claim_stored_ids(struct produce_keys *ks, struct shard *s, size_t 
         return has_doubt ? n + ks->n : n;
 }
 
-/* Lets a job that has ended hold an id whose key has been evicted or is about to be replaced. */
+/* Marks id @i as held by the finished job that last used it. This covers an id whose key has been
+ * evicted or is about to be replaced. */
 static void hold_by_ended(struct produce_keys *ks, size_t i, struct shard *s) {
         const struct ended_job *job = &ks->keys[i].ended;
         struct id_claim *claim = ks->claims + i;
@@ -709,7 +715,8 @@ bool produce_keys_check_jobs(struct produce_keys *ks,
         }
         for (size_t i = 0; i < ks->n; i++)
                 ks->has_holder |= ks->claims[i].is_held;
-        /* If this leader has been replaced, the job may have finished or been cancelled. */
+        /* Confirm the leadership before reporting a duplicate. If this leader has been replaced,
+         * the job that holds the id may since have finished or been cancelled. */
         if ((ks->has_holder || (ks->has_tokens && ks->has_duplicate)) &&
             (ks->until_finished || ks->has_tokens) &&
             request_await(r, AWAITED_SHARDS, &s->number, 1, handler))

@@ -22,10 +22,11 @@ struct produce_key {
         bool is_in_doubt;    /* only other shards know whether it has a message (jobs/id-moves.h) */
         struct job_key
                 job; /* its hash is 0 if the id is not recorded (state/groups/jobs/job-ids.h) */
-        /* The key of this send of an id. It recognizes a repeated request if the id has become free. */
+        /* The key that identifies this particular send of the id. If the id has become free, it
+         * tells a repeated request from a new send. */
         bool has_token;
         struct key_hash token;
-        struct ended_job ended; /* of any sender that counts */
+        struct ended_job ended; /* merged over all senders that are checked */
         uint64_t max_wait_ms;   /* of a job that replaces; 0: none */
         bool has_predecessor, replaces_other_task;
         uint32_t task_hash; /* 0: the job is not a task */
@@ -37,7 +38,7 @@ struct produce_keys {
         uint64_t owner_flags; /* of all keys */
         bool is_id, is_list;
         bool until_finished, takes_id, is_placed; /* as in the request */
-        bool has_tokens;                          /* of ordinary ids, in a queue */
+        bool has_tokens;                          /* ordinary ids have tokens too (queues only) */
         bool records_jobs, replaces;
         bool has_several_tasks;
         bool lacks_room; /* for the records of its jobs */
@@ -75,7 +76,8 @@ bool produce_keys_is_known(const struct produce_keys *ks,
                            const struct shard *s,
                            int64_t now_ms,
                            struct known_id *ret);
-/* Whether this send may take id @i from the job that @known names, which is then abandoned (jobs/abandoned.h). */
+/* Whether this send may take id @i from the job that @known names, because that job is abandoned
+ * (jobs/abandoned.h). */
 bool produce_keys_is_free(const struct produce_keys *ks,
                           size_t i,
                           const struct shard *s,

@@ -317,7 +317,8 @@ static struct shard *once_route(struct request *r, const Drmq__Proto__ProduceReq
         return s;
 }
 
-/* A queue may have only as many ids as the node still has room for, so that it cannot lock out the others. */
+/* Whether the node has room for the request's SQS ids. The queue's own ids are counted twice, so
+ * that a queue never has more than the room that is left, and cannot lock out the other queues. */
 static bool has_room_for_queue_ids(const struct produce_keys *ks, const struct shard *s) {
         const struct broker *b = ks->broker;
         uint64_t n = keys_of_queue(&s->state->keys, ks->topic_id) + ks->n;

@@ -135,7 +135,7 @@ static void produce_count(const struct produce *p) {
 
                 pos = batch_position(p->request, i, pos);
                 if (code == DRMQ_ERROR_NONE) {
-                        /* judge_batch() has validated it. */
+                        /* judge_batch() has validated this field of the header. */
                         const uint64_t n_records =
                                 be32_load(body + pos + offsetof(struct batch_header, n_records));
                         struct produce_part *part = p->parts + p->part_of[i];

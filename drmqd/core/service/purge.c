@@ -55,7 +55,7 @@ void purges_free_all(struct broker *b) {
         }
 }
 
-/* ---- In a job. Offsets that cannot be read count as messages. ---- */
+/* ---- Counting, which runs in a job. Offsets that cannot be read count as messages. ---- */
 
 static uint64_t count_batch(const struct batch_view *v, struct offset_range range) {
         _cleanup_(batch_iterator_done) struct batch_iterator it = {};

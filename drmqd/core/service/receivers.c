@@ -27,11 +27,12 @@
 #define RETRY_USEC USEC_PER_SEC
 /* A receive whose time is over waits this long for the leader to read the keys of new messages. */
 #define KEYS_USEC USEC_PER_SEC
-/* The workers of a paused group end their polls every second to report the pause, and ask again within this time. */
+/* The workers of a paused group end their polls every second to report the pause. Each still counts
+ * as a worker for this long, within which it polls again. */
 constexpr usec_t REST_USEC = 2 * USEC_PER_SEC;
 constexpr size_t RESTS_MAX = 1024;
 
-/* A receiver between two such polls. */
+/* A worker of a paused group between two of its polls. */
 struct rest {
         struct list link;
         usec_t end_usec;
@@ -84,7 +85,7 @@ struct queue {
 
 struct receive {
         struct list link; /* queue.waiting; empty while its operation is in flight */
-        struct list in_taking; /* queue.taking, during that time */
+        struct list in_taking; /* queue.taking, while its operation is in flight */
         struct map_node by_member;
         struct group_ask ask;
         struct io_timer timer;
@@ -261,7 +262,7 @@ static struct receiver receiver_of(const struct receive *v) {
                                   list_is_empty(&v->link) ? RECEIVER_TAKING : RECEIVER_WAITING };
 }
 
-/* Ends the rest of the receive's worker, and those whose time is over. */
+/* Removes the struct rest of the worker that has sent @v, and all that have expired. */
 static void rests_end(const struct receive *v) {
         const struct queue *u = v->queue;
         const usec_t now = io_now(u->all->broker->io);
@@ -272,7 +273,8 @@ static void rests_end(const struct receive *v) {
                         rest_free(u->all, x);
 }
 
-/* Without room, the worker is not counted until it asks again. */
+/* Keeps counting the worker of @v until its next poll. If there is no room for that, it is not
+ * counted meanwhile. */
 static void rest_begin(const struct receive *v) {
         const char *name = v->message->join->name;
         const struct queue *u = v->queue;

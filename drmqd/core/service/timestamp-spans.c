@@ -4,10 +4,12 @@
 #include "base/alloc.h"
 #include "log/store/store.h"
 
-/* At this limit all spans are forgotten, but not so often that a request would scan a log repeatedly. */
+/* When there are SPANS_MAX spans, all are forgotten. That happens at most once in FORGET_USEC, so
+ * that a request does not scan a log repeatedly. */
 #define SPANS_MAX 131072u
 #define FORGET_USEC USEC_PER_MINUTE
-/* A scan may read this many times what the searches would otherwise look for through the index. */
+/* A scan is worthwhile if it reads at most this many times the bytes that the searches would
+ * otherwise read through the index. */
 #define SCAN_FACTOR 32u
 /* A scan divides a log into about this many spans, unless they would be shorter than the minimum. */
 #define SPANS_PER_LOG 16384u

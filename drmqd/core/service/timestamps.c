@@ -4,11 +4,13 @@
 #include "drmqd/core/cold/read.h"
 #include "drmqd/core/node/route.h"
 
-/* The reads of a search grow, because the first batch usually matches. */
+/* A search begins with a small read, because the first batch usually matches. Its later reads grow
+ * up to the maximum. */
 #define READ_BYTES_MIN ((size_t) 16 << 10)
 #define READ_BYTES_MAX ((size_t) 4 << 20)
 #define SPAN_BYTES_MIN ((size_t) 2 << 20)
-/* For fewer searches, the indexes of their partitions are cheaper than a scan. */
+/* A scan needs at least this many searches. For fewer, the indexes of their partitions are
+ * cheaper. */
 #define SCAN_SEARCHES_MIN 4u
 #define WASTE_FACTOR 4u
 
@@ -295,7 +297,8 @@ static int search_read(struct timestamp_search *t, size_t *cost_bytes) {
                 is_live = r >= 0 && v.n_records > 0 && (expires_ms <= 0 || expires_ms > t->now_ms);
                 if (is_live) {
                         t->span.highest_ms = MAX(t->span.highest_ms, v.max_timestamp_ms);
-                        /* The header of a batch that is partly deleted may have the timestamp of a deleted message. */
+                        /* To find the highest timestamp, decode a batch that is partly deleted,
+                         * because its header may have the timestamp of a deleted message. */
                         if (v.max_timestamp_ms >= t->time_ms ||
                             (t->wants_highest && slices[i].base_offset < t->offset))
                                 r = search_batch(t, &v, cost_bytes);
@@ -378,8 +381,9 @@ void timestamp_job_finish(struct broker *b, struct timestamp_job *j) {
         const uint64_t index = j->scan ? span_scan_finish(b, j->scan) : 0;
         bool has_wasted = false;
 
-        /* Wasteful reads fill the row cache. A read uses only the rows that existed when it was prepared, so those that have
-         * not run yet start again. */
+        /* A read that has read far more than it returned has filled the row cache. Restart the
+         * reads that have not run yet, because each uses only the rows that existed when it was
+         * prepared. */
         for (struct timestamp_search *t = j->searches; t < j->searches + j->n; t++)
                 if (!t->is_ready)
                         has_wasted |= t->read && log_read_bytes_read(t->read) >

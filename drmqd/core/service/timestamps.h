@@ -37,8 +37,9 @@ struct timestamp_search {
         int64_t now_ms;
         int64_t highest_ms;
         bool must_search_store; /* and the evicted messages, before any span is read */
-        /* A highest timestamp from the catalog or from a span may be that of a message that is gone. If no message
-         * has it, the search starts over and reads them. */
+        /* has_guessed: the highest timestamp comes from the catalog or from a span, and so may be
+         * that of a deleted message. If no message has it, the search starts over with reads_all,
+         * and reads the messages themselves. */
         bool has_guessed, reads_all;
         struct store *store;
         struct log_read *read; /* after an error, the read that failed; may be NULL */
@@ -71,7 +72,8 @@ struct timestamp_job {
 int timestamp_search_step(struct broker *b, struct shard *s, struct timestamp_search *t);
 void timestamp_search_done(struct timestamp_search *t);
 
-/* Only the second of these blocks. It advances some of the searches that need a job. */
+/* These prepare, run and finish one job, which advances some of the searches that need one. Only
+ * timestamp_job_run() blocks. */
 void timestamp_job_prepare(struct broker *b, struct timestamp_job *j);
 void timestamp_job_run(struct timestamp_job *j);
 void timestamp_job_finish(struct broker *b, struct timestamp_job *j);

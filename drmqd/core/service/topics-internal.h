@@ -36,7 +36,7 @@ struct change {
         /* On-demand shards. The first two describe the current attempt. */
         uint64_t class_partitions
                 [CLASSES_MAX]; /* in all, with the new ones; 0: the class gets none */
-        bool lacks_metadata;   /* a label may be about to arrive */
+        bool lacks_metadata;   /* a node's rack or roles may not be logged yet */
         struct io_timer timer;
         usec_t deadline_usec, retry_usec;
         uint64_t n_cluster_changes;
@@ -67,8 +67,8 @@ bool topics_have_room(struct broker *b, uint64_t user_id, uint64_t n_new);
 /* The class of a new topic that asked for these values, where 0 and false mean the default. */
 struct shard_class
 topics_class_asked(const struct broker *b, uint32_t n_replicas, bool is_rack_aware);
-/* Whether a new topic can have class @k. Just after a start, shard 0 may not have all
- * the facts yet, so this also notes if the change should wait. */
+/* Whether a new topic can have class @k. Just after a start, shard 0 may not have the racks and
+ * roles of all nodes yet. This then sets c->lacks_metadata, so that the change waits. */
 bool change_allows_class(struct change *c, struct shard_class k);
 /* Selects the nodes, if any, for the next change_write_partitions(). Returns false if they are not possible. */
 bool change_assign(struct change *c,

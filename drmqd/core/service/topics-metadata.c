@@ -299,7 +299,8 @@ void metadata_answer(struct request *r, const Drmq__Proto__MetadataRequest *q) {
         answer.node_id = id->node_id;
         answer.topic = m.topic_pointers;
         answer.n_topic = m.n_topics;
-        /* Clients reject a lower level, but a node that cannot write must serve its older data. */
+        /* Never report a level below the floor, because clients would reject it. A node that cannot
+         * write stays below the floor, and must still serve its data. */
         answer.feature_level = MAX((uint32_t) state->cluster.feature_level, FEATURE_LEVEL_FLOOR);
         answer.batch_bytes_max = (uint32_t) r->broker->batch_bytes_max;
         answer.tls_ca = (char *) conn_tls_ca(r->conn);

@@ -480,7 +480,8 @@ static enum phase phase_run(struct trim *t,
         }
 }
 
-/* Runs a phase by age without its effects. */
+/* Runs a phase that deletes by age, but discards its operations. It only sets task->is_withheld if
+ * the phase would have deleted something. */
 static enum phase phase_try(struct trim *t, struct trim_task *task, const struct partition *p) {
         _cleanup_(byte_writer_done) struct byte_writer w = {};
         const struct trim_notes notes = *task->notes;

@@ -37,8 +37,8 @@ struct trim_task {
         bool has_more;    /* more can be deleted at once */
         bool is_partial;  /* the next task may delete more by size */
         bool is_early;    /* a new queue will delete its finished jobs within seconds */
-        bool is_withheld; /* messages are old enough by the clock */
-        bool has_failed;  /* something could not be found out */
+        bool is_withheld; /* with doubts_age: some messages were due by age */
+        bool has_failed;  /* a step has failed, and is retried later */
 
         unsigned phase; /* internal; starts at 0 */
 };

@@ -10,8 +10,9 @@
  *  I3  That wait lasts for groups.join_grace if nothing shows which group has the workers: the topic declares none, is not
  *      an SQS queue, and has no group with the libraries' default name.
  *  I4  I2 and I3 give way before they would make the cluster reject work.
- *  I5  A changed declaration takes the decision from the group that was declared before, unless that is
- *      RESULT_GROUP_DEFAULT. This needs the right to write to the topic, because the deciding group stores the results.
+ *  I5  If the declaration changes, the new group decides the results of jobs in place of the old
+ *      one, unless the old one is RESULT_GROUP_DEFAULT. This needs the right to write to the topic,
+ *      because the deciding group stores the results.
  */
 
 #include "drmqd/core/conn/request.h"

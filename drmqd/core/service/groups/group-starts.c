@@ -12,7 +12,8 @@
 /* Without a note of the group's request, the connections that have fetched within this time count. */
 #define RECENT_USEC (30 * USEC_PER_SEC)
 #define READER_IS_GROUP (UINT64_C(1) << 63)
-/* Added to a group's reader for starts_of_uncommitted(): its offset is final, or fetches still lower it. */
+/* Flags in note.reader for the estimates of starts_of_uncommitted(). With READER_ESTIMATED, the
+ * note's offset is final. With READER_WATCHED, fetches can still lower it. */
 #define READER_ESTIMATED (UINT64_C(1) << 32)
 #define READER_WATCHED (UINT64_C(1) << 33)
 

@@ -15,9 +15,10 @@
 
 void starts_note_lookup(struct broker *b, uint64_t partition_id, const char *group);
 void starts_note_fetch(const struct request *r, uint64_t partition_id, uint64_t offset);
-/* For reports, on any topic: where a group has begun on a partition that it owns without a committed offset. An ordered group
- * begins at the first message. For a Kafka group, this is the lowest offset that any client fetched soon after the group asked for
- * its offset, or after the first call on a new leader. */
+/* Estimates where a group has begun on a partition that it owns without a committed offset. The
+ * result is only for reports, and works for any topic. An ordered group begins at the first
+ * message. For a Kafka group, the estimate is the lowest offset that any client fetched soon after
+ * the group asked for its offset, or soon after the first call of this function on a new leader. */
 uint64_t starts_of_uncommitted(struct broker *b,
                                const struct partition *p,
                                const char *group,

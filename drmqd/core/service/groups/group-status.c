@@ -34,7 +34,7 @@
 #define LOOKED_AT_MAX 65536u
 #define LEASES_PER_GROUP_MAX 1024u
 #define CHANGE_PARTITIONS_MAX 65536u
-/* This many keys of workers count as a row. */
+/* For the size limit of a page (ROWS_MAX), this many keys of workers count as one row. */
 constexpr size_t KEYS_PER_ROW = 8;
 /* The cursor of the awaited groups is this plus a partition id, so it is above all ids of groups. */
 constexpr uint64_t AWAITED_CURSOR = UINT64_C(1) << 63;
@@ -65,7 +65,9 @@ struct listing {
         bool lacks_memory;
         Drmq__Proto__GroupLease *leases, **lease_pointers;
         size_t n_leases, n_leases_allocated;
-        size_t n_keys, last_with_keys; /* the second is an index of rows */
+        /* n_keys counts the keys of workers. last_with_keys is the index of the last row that lists
+         * any. */
+        size_t n_keys, last_with_keys;
 };
 
 static void listing_done(struct listing *l) {
@@ -141,7 +143,8 @@ static int listing_add_workers(struct listing *l, struct group_row *row, const s
 
         if (workers_find(l->shard, g, set) < 0)
                 return -ENOMEM;
-        l->n_keys += set->n; /* also if they are omitted, to limit the work */
+        /* Keys that are omitted from the response count too, to limit the work for one page. */
+        l->n_keys += set->n;
         if (set->n == 0 ||
             (last != row && last->workers.n == set->n && is_same_queue(l, last, row) &&
              memcmp(last->workers.keys, set->keys, set->n * sizeof(*set->keys)) == 0))
@@ -456,7 +459,8 @@ static bool listing_wants_partition(const struct listing *l, uint64_t partition_
 static void listing_add_positions_of_group(struct listing *l, Drmq__Proto__GroupsResponse *answer) {
         const Drmq__Proto__GroupsRequest *q = l->query;
         const struct state *s = l->shard->state;
-        /* The cursor of a node of 0.10.0 can be past this group's row of a partition. */
+        /* Skip the cursor's partition if the cursor is already past this group's row there. A
+         * cursor from a node of 0.10.0 can be. */
         const uint64_t first = q->from_partition_id + (strcmp(q->from_group, q->group) > 0);
 
         for (const struct position *p =

@@ -25,12 +25,14 @@ struct guess_budget {
 
 /* Whether the topic guesses @group. */
 bool topic_guesses(const struct topic *t, const char *group);
-/* I1. Returns whether the partition lacks its guessed group, and then copies the name. */
+/* I1. Returns whether the partition lacks its guessed group. If so, it copies that group's name to
+ * @ret. */
 bool guess_is_awaited(const struct broker *b,
                       const struct shard *s,
                       uint64_t partition_id,
                       char ret[static TOPIC_NAME_MAX + 1]);
-/* I2. It does not wait for shard 0. If the change fails, the worker's next receive repeats it. */
+/* I2. Makes the group of the join @q the topic's guess, if the guess is wrong. It does not wait for
+ * shard 0. If the change fails, the worker's next receive repeats it. */
 void guess_correct(struct broker *b,
                    const struct shard *s,
                    const Drmq__Proto__GroupJoinRequest *q,

@@ -4,7 +4,7 @@
 #include "base/alloc.h"
 #include "drmqd/core/conn/conn.h"
 
-/* Beyond this, the oldest note is dropped. */
+/* The maximum number of notes. Beyond it, the oldest is dropped. */
 #define NOTES_MAX 65536u
 #define NOTE_USEC (60 * USEC_PER_SEC)
 
@@ -90,7 +90,8 @@ void standalones_note(const struct request *r, uint64_t partition_id, const char
                 note_free(all, CONTAINER_OF(all->by_age.next, struct note, by_age));
 }
 
-/* drmq-recv sends nothing while its output is blocked, and its consumer lasts as long as its connection. */
+/* Whether the note's consumer still counts as running. The note of a drmq-recv lasts as long as its
+ * connection, because that program sends nothing while its output is blocked. */
 static bool note_is_current(const struct broker *b, const struct note *x) {
         LIST_FOREACH(&b->conns, c, struct conn, link)
                 if (c->serial == x->key.serial)

@@ -35,7 +35,8 @@ static uint64_t key_of_name(const char *name, uint64_t member) {
 }
 
 static uint64_t key_of_member(const struct member *m) {
-        /* A member can also hold leases that have outlived its connection. */
+        /* If @m only holds leases for a member that is still joined, it counts as that member. Such
+         * leases have outlived an earlier connection. */
         const struct member *joined = group_find_member(m->group, m->id & ~receiver_holder(0));
 
         return joined && !joined->has_departed ? joined->id : key_of_name(m->name ?: "", m->id);

@@ -9,10 +9,10 @@
 #include "drmqd/core/service/jobs/job-call.h"
 #include "state/groups/jobs/replacements.h"
 
-/* I2. The owners of users have 33 bits. */
+/* I2. The owner of all ends. It cannot be a user's, because those have only 33 bits. */
 constexpr uint64_t END_OWNER = KEY_OWNER_REQUESTS | UINT64_C(1) << 39;
 constexpr int64_t END_CANCELLED = 0;
-/* A cancellation that frees no id. */
+/* The fingerprint of a cancellation that is only reported, and does not free the job's id. */
 constexpr int64_t END_ONLY_REPORTED = INT64_MAX;
 
 bool abandoned_ids_are_enabled(const struct broker *b) {
@@ -24,7 +24,8 @@ bool partition_is_queue(const struct shard *s, const struct topic_partition *tp)
                job_deciding_group(s, tp->id, /* group= */ 0);
 }
 
-/* A mirror gives the partition another id, but the same number. */
+/* The hash uses the partition's number instead of its id, because a mirror gives the partition
+ * another id. */
 static struct key_hash end_hash(const struct topic_partition *tp, uint64_t offset) {
         const le64_t position[] = { le64_of(tp->number), le64_of(offset) };
         uint8_t digest[AUTH_PROOF_BYTES];
@@ -61,7 +62,7 @@ static void end_write(struct byte_writer *w,
         key_write(w, k);
 }
 
-/* A release or a snooze uses no attempt. */
+/* Whether any group has attempted the job. A release or a snooze does not count as an attempt. */
 static bool has_had_attempt(const struct job_record *r) {
         for (const struct job_run *run = r->runs; run; run = run->next)
                 if (run->outcome != JOB_RUN_WAITING || run->attempt > 0 ||
@@ -88,7 +89,8 @@ void job_end_write_cancel(struct byte_writer *w,
         const struct job_record *r = job_record_at(&s->state->groups.ids, partition_id, offset);
         bool frees_id = r && r->key.hash != 0;
 
-        /* A worker that has only fetched the job may still release it. */
+        /* A first attempt that has only started does not keep the id taken, because a worker that
+         * has only fetched the job may still release it. */
         for (const struct job_run *run = r ? r->runs : nullptr; run; run = run->next)
                 frees_id &= run->attempt <= (run->outcome == JOB_RUN_STARTED);
         end_write(w, b, s, partition_id, offset, frees_id ? END_CANCELLED : END_ONLY_REPORTED);
@@ -118,7 +120,8 @@ bool job_end_is_expiry(const struct shard *s, const struct topic_partition *tp, 
                (int64_t) end->fingerprint <= shard_now_ms(s);
 }
 
-/* Ordered groups and standalone consumers record no attempts, and also receive cancelled jobs. */
+/* Whether an ordered group or a standalone consumer reads the partition. A job may then have run,
+ * because these record no attempts, and also receive cancelled jobs. */
 static bool has_other_reader(const struct state *state, uint64_t partition_id) {
         const struct map_node *n = state_position_from(state, partition_id, "");
 
@@ -135,14 +138,16 @@ bool job_is_abandoned(const struct shard *s, const struct topic_partition *tp, u
 
         if (!p || !partition_is_queue(s, tp) || (!g && has_other_reader(s->state, tp->id)))
                 return false;
-        /* The record is gone if the id is among the oldest. An attempt after the cancellation would have kept it. */
+        /* The job's record may have been evicted as one of the oldest. That also shows that the job
+         * has not run, because an attempt after the cancellation would have kept the record. */
         if (end && end->fingerprint == END_CANCELLED)
                 return (!r || !has_had_attempt(r)) && !job_is_unfinished(s, tp->id, g, offset);
         if (!r || has_had_attempt(r))
                 return false;
         if (end && (int64_t) end->fingerprint <= now_ms)
                 return true;
-        /* These two cover jobs from before FEATURE_LEVEL_ABANDONED_IDS. A replaced job has the mark too. */
+        /* A job from before FEATURE_LEVEL_ABANDONED_IDS has no end, so check its expiry and its
+         * mark of cancellation. A replaced job has that mark too, but is not abandoned. */
         return partition_job_has_expired(p, offset, now_ms) ||
                (job_was_cancelled(&gs->jobs, tp->id, offset) &&
                 !job_was_replaced(s, tp->id, offset));

@@ -26,24 +26,26 @@ bool abandoned_ids_are_enabled(const struct broker *b);
 /* Whether the partition's messages are known to be jobs, and not a stream that nobody ever finishes. */
 bool partition_is_queue(const struct shard *s, const struct topic_partition *tp);
 
-/* Writes the end of a job with an id that the same entry appends. */
+/* Writes the end of a job that has an id and an expiry time. Call it for the entry that appends the
+ * job. */
 void job_end_write_expiry(struct byte_writer *w,
                           const struct broker *b,
                           const struct shard *s,
                           uint64_t partition_id,
                           uint64_t offset,
                           int64_t expires_at_ms);
-/* Writes the end of a job that the same entry cancels. */
+/* Writes the end of a cancelled job. Call it for the entry that cancels the job. */
 void job_end_write_cancel(struct byte_writer *w,
                           const struct broker *b,
                           const struct shard *s,
                           uint64_t partition_id,
                           uint64_t offset);
 
-/* These two say what its end tells of a job whose message is deleted. A job that was running may have finished anyway. */
+/* Whether the job's end shows that it was cancelled, or that it has expired. These are for a job
+ * whose message is deleted. A job that was running at that time may still have finished. */
 bool job_end_is_cancel(const struct shard *s, const struct topic_partition *tp, uint64_t offset);
 bool job_end_is_expiry(const struct shard *s, const struct topic_partition *tp, uint64_t offset);
 
-/* For these two, @offset is the job's first. */
+/* For these two, @offset is the job's first offset, before any retry. */
 bool job_was_replaced(const struct shard *s, uint64_t partition_id, uint64_t offset);
 bool job_is_abandoned(const struct shard *s, const struct topic_partition *tp, uint64_t offset);

@@ -83,7 +83,9 @@ bool job_is_unfinished(const struct shard *s,
                                                    : !job_is_finished(g, offset);
 }
 
-/* A job that was replaced has passed its id on. A change of the topic's scope forgets the ids of finished jobs. */
+/* Notes a finished job as a candidate for claim->ended. A replaced job is skipped, because its
+ * successor has the id. So is a job of another sender, with the effect that a change of the topic's
+ * de-duplication scope forgets the ids of finished jobs. */
 static void note_ended(const struct shard *s,
                        const struct topic_partition *tp,
                        const struct job_record *job,

@@ -22,7 +22,8 @@ struct group;
 struct proposal;
 struct shard;
 
-/* The job that an id was last used for within the de-duplication window. Abandoned jobs (abandoned.h) come last. */
+/* The last job that used an id within the de-duplication window. An abandoned job (abandoned.h) is
+ * chosen only if there is no other. */
 struct ended_job {
         uint32_t rank; /* the lowest is preferred; 0: there is no such job */
         uint32_t partition;

@@ -283,7 +283,8 @@ static void leave_line(struct request *r) {
         request_drop(r);
 }
 
-/* I3. Returns false if the request cannot wait. */
+/* I3. Queues a request for a result until a call is free. Returns false if the request is of a kind
+ * that cannot be queued. */
 static bool join_line(struct request *r) {
         if (!r->conn || r->is_part || (r->type != FRAME_RESULT_GET && r->type != FRAME_RESULT_WAIT))
                 return false;

@@ -42,7 +42,7 @@ struct job_item {
         struct slice bytes;      /* what the visitor keeps */
 
         struct job_terms terms;     /* job-terms.c, result-get.c */
-        bool is_too_large;          /* result-get.c */
+        bool is_too_large;          /* result-get.c: the result was too large to store */
         Drmq__Proto__Job row;       /* job-list.c */
         struct job_cursor position; /* job-list.c */
         const char *outcome;        /* job-change.c */

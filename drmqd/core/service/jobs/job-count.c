@@ -124,7 +124,9 @@ static void count_retries(const struct shard *s,
         }
 }
 
-/* Without a lease group, jobs are not lost if a consumer has committed them, or if a queue deletes a replaced one. */
+/* For a partition without a lease group: returns the offset below which deleted jobs do not count
+ * as lost. That is the highest committed offset. It is UINT64_MAX for a queue without retention
+ * that has replacements, because such a queue deletes replaced jobs. */
 static uint64_t find_read_offset(const struct state *state, const struct partition *p) {
         const uint64_t *policy = p->policy.policy.values;
         const bool has_retention = policy[POLICY_RETENTION_BYTES] > 0 ||
@@ -142,7 +144,8 @@ static uint64_t find_read_offset(const struct state *state, const struct partiti
         return offset;
 }
 
-/* @g is NULL if the group has not begun. Otherwise t->n_expired_ahead is already set. */
+/* @g is NULL if the group has not begun on the partition. If it has, the caller must have set
+ * t->n_expired_ahead. */
 static void fill_totals(const struct shard *s,
                         const struct partition *p,
                         const struct group *g,

@@ -312,7 +312,8 @@ static void describe(struct job_call *owned) {
                 row.n_retries = run->n_retries;
                 row.is_done = run->outcome == JOB_RUN_DONE;
                 row.is_dead = run->outcome == JOB_RUN_DEAD;
-                /* Of a letter on another shard, nothing is known here. */
+                /* A letter is reported as deleted only if it was on this shard, because the state
+                 * of other shards is not known here. */
                 row.is_letter_deleted =
                         row.is_dead &&
                         state_partition(call->shard->state, run->letter_partition_id) &&

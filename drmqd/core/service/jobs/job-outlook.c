@@ -54,8 +54,10 @@ struct job_outlook job_outlook(struct shard *s,
             is_running(decider, offset))
                 o.state = DRMQ__PROTO__RESULT_STATE__RESULT_PENDING;
 
-        /* If the job's message is gone, it may have named another group, which has finished it. Another group's
-         * result for a contested job counts unless the oldest group is about to finish it. */
+        /* A result or a dead letter may exist although the deciding group has not finished the job.
+         * If the job's message is gone, it may have named another group, which has finished it. If
+         * the job is contested, another group's result counts, unless the oldest group is about to
+         * finish it. */
         o.may_have_message = !decider || !o.is_wanted || terms->expires_at_ms == 0 ||
                              (is_open && (!job_group_is_present(s, decider) ||
                                           job_is_finished(decider, offset)));

@@ -6,9 +6,10 @@
 #include "drmqd/core/service/jobs/job-terms.h"
 
 struct job_outlook {
-        Drmq__Proto__ResultState state; /* unless a result or a dead letter is found */
-        bool is_wanted;                 /* a group that can decide the job has not finished it */
-        bool may_have_message;          /* such a message may exist */
+        /* The job's state, unless a result or a dead letter is found. */
+        Drmq__Proto__ResultState state;
+        bool is_wanted;        /* a group that can decide the job has not finished it */
+        bool may_have_message; /* a result or a dead letter may exist */
 };
 
 /* @decider is the result of job_deciding_group(), and @now_ms that of shard_expiry_ms(). */

@@ -12,7 +12,7 @@
 /* The list of a block holds the four fields of the terms for each job. */
 #define TERMS_FIELDS 4u
 #define TERMS_PER_BLOCK (RESULT_BLOCK / TERMS_FIELDS)
-/* A read continues through this many more jobs of a compressed batch. */
+/* The most jobs of a compressed batch that a read takes beyond those that were requested. */
 constexpr uint64_t READ_AHEAD_MAX = 4096;
 /* As expires_at_ms. */
 #define TERMS_UNREADABLE UINT64_MAX
@@ -68,7 +68,8 @@ visit(_unused_ struct job_call *call, struct job_item *item, const struct record
 
 static void on_read(struct job_call *call);
 
-/* The request is deferred to @handler, or has failed. */
+/* Starts to read the terms. When it returns, the request has been deferred to @handler, or has
+ * failed. */
 static void read_terms(struct request *r,
                        uint64_t partition_id,
                        uint64_t first,
@@ -88,8 +89,9 @@ static void read_terms(struct request *r,
         job_call_read(call);
 }
 
-/* Returns how many jobs after those of @call are to be read too, or else their batch would be decompressed again for
- * each block. Such a read is longer than a block, and is not continued. */
+/* Returns how many jobs after those of @call should be read too, so that their compressed batch is
+ * not decompressed again for each block. Such a read is longer than a block, and so does not cause
+ * a further one. */
 static uint64_t n_to_read_ahead(const struct job_call *call) {
         const struct job_item *last = call->items + call->n_items - 1;
         uint64_t n;

@@ -37,10 +37,11 @@ static bool is_wanted(const struct job_call *call, uint64_t offset) {
         return offset != RESULT_NO_JOB && wanted_from(call, offset) == offset;
 }
 
-/* Returns the block of the letter at @offset, or nullptr without memory. It has a list, unless it covers that letter and
- * has none of the jobs. */
+/* Returns the index block for the letter at @offset, or nullptr if there is no memory. The block
+ * has a list of jobs, unless it already covers that letter and has none of the wanted jobs. */
 static struct result_block *block_of(const struct job_call *call, uint64_t offset) {
-        /* No topic has this id, so these blocks are apart from those of the index's other users. */
+        /* No topic has the id UINT64_MAX, so these blocks cannot collide with those of the index's
+         * other users. */
         const struct result_block_key key = { .partition_id = call->partition_id,
                                               .topic_id = UINT64_MAX,
                                               .first = offset - offset % RESULT_BLOCK };

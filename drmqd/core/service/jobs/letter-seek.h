@@ -20,5 +20,6 @@ size_t letter_seek_next(struct job_call *call,
                         struct job_search *search,
                         size_t n_max,
                         uint64_t *ret_first);
-/* Adds the items that were read to the index, and marks those as absent that the response must not have. */
+/* Adds the items that were read to the index. Those that do not belong in the response are marked
+ * as absent. */
 void letter_seek_on_read(struct job_call *call);

@@ -13,9 +13,10 @@
 #include "drmqd/core/shard/lag.h"
 
 static constexpr usec_t PASS_INTERVAL_USEC = 250 * USEC_PER_MSEC;
-/* About ten times the time that a pass needs for a job (I2). */
+/* The pause after a pass, for each awaited job (I2). It is about ten times the time that a pass
+ * spends on a job. */
 static constexpr usec_t REST_USEC_PER_JOB = 1;
-/* As the result of count_signs(). */
+/* A result of count_signs(). */
 static constexpr unsigned MUST_BE_READ = UINT_MAX;
 
 struct result_waits {
@@ -30,17 +31,17 @@ struct result_waits {
 struct awaited_job {
         uint64_t offset; /* after any retries and replacements */
         struct job_terms terms;
-        bool is_stable;   /* its transaction had ended, so that the terms are known */
-        unsigned n_signs; /* at the last pass */
+        bool is_stable;   /* its transaction had ended, so the terms are known */
+        unsigned n_signs; /* count_signs() at the last pass */
 };
 
-/* It belongs to its request, which frees it. */
+/* One held request. The request owns it, and frees it. */
 struct wait {
         struct list link; /* result_waits.held; empty unless it is held */
         struct request *request;
         Drmq__Proto__ResultWaitRequest *message;
         struct io_timer timer;
-        uint64_t access_version; /* with which it was permitted */
+        uint64_t access_version; /* when its rights were checked */
         size_t poll_bytes;
         size_t n_known; /* the terms of this many jobs have been read */
         size_t n;
@@ -49,7 +50,7 @@ struct wait {
 
 /* ---- Examining jobs ---- */
 
-/* Keeps what neighboring jobs have in common. */
+/* Caches the partition and the deciding group, which neighboring jobs usually share. */
 struct place {
         struct shard *shard;
         int64_t now_ms;
@@ -76,8 +77,9 @@ static uint64_t last_offset(const struct shard *s, const struct wait *w, size_t 
                                q->group[0] ? q->group : nullptr);
 }
 
-/* Returns 0 if job @i is certainly pending, and MUST_BE_READ if it has ended or changed. Otherwise only a search for
- * its result can tell, and the number rises whenever that is worth repeating. */
+/* Returns 0 if job @i is certainly pending, and MUST_BE_READ if it has ended or changed. Any other
+ * number counts the signs that it may have ended, which only a search for its result can confirm.
+ * That number rises whenever the search is worth repeating. */
 static unsigned count_signs(struct place *at, const struct wait *w, size_t i) {
         const struct awaited_job *job = w->jobs + i;
         const struct partition *p;
@@ -103,7 +105,8 @@ static unsigned count_signs(struct place *at, const struct wait *w, size_t i) {
         return n;
 }
 
-/* Updates the signs of all jobs. Returns whether one of them has a new one. */
+/* Updates n_signs of all jobs. Returns whether one of them must be read, or has more signs than at
+ * the last pass. */
 static bool wait_examine(struct wait *w, struct shard *s, bool is_first) {
         struct place at = { .shard = s, .now_ms = shard_expiry_ms(s) };
         bool has_news = false;
@@ -249,7 +252,8 @@ void result_waits_free(struct shard *s) {
 
 /* ---- Beginning ---- */
 
-/* I3. The oldest wait is the one that the client is most likely to have abandoned. */
+/* I3. If the connection uses more than half of its requests, this declines its oldest wait, which
+ * the client is most likely to have abandoned. */
 static void make_room(struct conn *c) {
         if (!c || c->n_requests <= c->broker->requests_per_connection / 2)
                 return;

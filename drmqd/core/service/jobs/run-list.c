@@ -173,7 +173,8 @@ static void search_stream(struct query *x, const struct run_stream *t, struct hi
                                         : UINT64_MAX;
         const bool is_forward = q->n_after > 0;
 
-        /* If a job has exactly this id, the id is not also tried with a task's name before it. */
+        /* If a job with exactly this id exists, do not also match the id with the task's name as a
+         * prefix. */
         prefix_id(x, q->has_job ? (struct run_text){} : hit.key.task);
         note_loss(x, t->lost_stamp, stamp_after(x, hit.partition));
         for (const struct list *i = &t->chunks;
@@ -238,7 +239,7 @@ static void search_jobs(struct query *x) {
         }
 }
 
-/* Returns the number of the job's deaths in one stream before this run. */
+/* Returns how often one stream shows the job being dead-lettered before @run. */
 static uint32_t
 count_deaths(const struct run_stream *t, const struct run_record *run, int64_t *budget) {
         uint32_t n = 0;
@@ -258,7 +259,9 @@ count_deaths(const struct run_stream *t, const struct run_record *run, int64_t *
         return n;
 }
 
-/* The job's record knows the number of its last retry. Before each earlier one, the job has died once more. */
+/* Returns how often the job's dead letter had been retried before this run. The job's record has
+ * that number only for the last retry. For an earlier one, this counts how often the job was
+ * dead-lettered before it. */
 static uint32_t count_retries(const struct query *x, const struct hit *hit, int64_t *budget) {
         const struct run_key first = { .partition_id = hit->key.partition_id, .group = "" };
         const struct groups *gs = &x->state->groups;

@@ -318,7 +318,8 @@ enum drmq_error steps_stamp(const struct request *storer,
         headers = name || !storer ? new (struct record_header, (size_t) m.n_headers + 2) : NULL;
         if (!headers)
                 return DRMQ_ERROR_NO_MEMORY;
-        /* The first header of each name counts. */
+        /* These headers go before the message's own, because only the first header of each name is
+         * used. */
         if (storer)
                 headers[n++] = header_of(term_headers[STEP_STORER], name);
         if (is_copy)

@@ -31,7 +31,8 @@ enum step_term {
 #define STEP_APPROVED "approved"
 #define STEP_PARENT_SIZE 64u
 
-/* Returns the hash of the job's id and its position, or NULL if it has no id. */
+/* Writes the hash of the job's id and the job's position to @dest, and returns @dest. Returns NULL
+ * if the job has no id. */
 const char *step_parent_format(char dest[static STEP_PARENT_SIZE],
                                const struct broker *b,
                                const struct shard *s,
@@ -85,8 +86,9 @@ void steps_mark(const struct request *r,
                 uint64_t partition_id,
                 uint64_t first,
                 uint64_t end);
-/* Marks are not copied by a mirror or a restore, so such a step also names its storer in a header. This makes that batch
- * from @v, which must have one message. @storer may be NULL. With @is_copy, the step gets STEP_COPY. */
+/* Builds a copy of the step in @v with a header that names its @storer, because a mirror or a
+ * restore does not copy the mark from steps_mark(). @v must have one message, and @storer may be
+ * NULL. With @is_copy, the step also gets STEP_COPY. */
 enum drmq_error steps_stamp(const struct request *storer,
                             bool is_copy,
                             const struct batch_view *v,

@@ -117,8 +117,8 @@ static bool has_messages(const struct batch_view *v) {
                 envelope_parse((struct slice){ .data = v->data, .size = v->size }, &e));
 }
 
-/* Adds a row whose partition ends at @next. @storer is NULL unless its steps need a mark. @is_copy: they are
- * to be held.
+/* Adds a row to the draft. @next is the next offset of its partition. @storer is NULL unless the
+ * row's steps need a mark. With @is_copy, those steps are held until they are approved.
  * Return: an enum drmq_error; -ENOMEM. */
 static int draft_add_row(struct draft *d,
                          const struct mirror_slice *row,

@@ -138,8 +138,9 @@ static int age_compare(const void *a, const void *b) {
         return CMP(group_yields(x), group_yields(y)) ?: CMP(x->id, y->id);
 }
 
-/* Returns the partition's lease groups, oldest first, and those that yield last. The target creates them in that order,
- * so the same group decides results there by default (state/groups/jobs/roles.h). */
+/* Returns the partition's lease groups, oldest first, except that those for which group_yields() is
+ * true come last. The target creates them in that order, so that the same group decides results
+ * there by default (state/groups/jobs/roles.h). */
 static struct group **groups_by_age(struct reading *x, const struct partition *p, size_t *ret_n) {
         struct group **all = NULL;
         size_t n = 0, n_allocated = 0;
@@ -156,7 +157,8 @@ static struct group **groups_by_age(struct reading *x, const struct partition *p
         return all;
 }
 
-/* With cleanup acked, a placeholder keeps the target from deleting what other groups have read. */
+/* Whether the mirror need not copy @g. A placeholder is needed only with cleanup=acked, where it
+ * keeps the target from deleting messages that the other groups have read. */
 static bool can_omit(const struct group *g, bool has_others) {
         return group_is_placeholder(g) &&
                (!has_others || g->partition->policy.policy.values[POLICY_CLEANUP] != CLEANUP_ACKED);

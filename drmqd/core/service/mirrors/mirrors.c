@@ -440,7 +440,8 @@ void handle_mirrors(struct request *r) {
         page_send(&page, r);
 }
 
-/* The user may lack the rights for a topic that it cannot copy, so it is enough that it runs a mirror. */
+/* Stores a report about a topic that is not being copied. A user who runs a mirror needs no right
+ * on that topic, because a missing right may be the very reason for the report. */
 static void take_uncopied(struct request *r, Drmq__Proto__MirrorReport m, bool runs_mirror) {
         char problem[MIRROR_PROBLEM_MAX];
 

@@ -37,7 +37,8 @@ static bool has_expired(const struct broker *b, const struct uncopied *x) {
         return usec_sub(io_now(b->io), x->received_usec) >= MIRROR_SILENCE_USEC;
 }
 
-/* Returns NULL if there is no room. The mirror repeats its report. */
+/* Returns NULL if there is no room. The entry is not lost for good, because the mirror repeats its
+ * report. */
 static struct uncopied *add(struct broker *b, const char *name) {
         struct uncopied *x;
 

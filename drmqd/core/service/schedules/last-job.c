@@ -13,7 +13,7 @@
 #include "state/groups/jobs/roles.h"
 #include "state/topics/schedule-message.h"
 
-/* As far as this node's replicas show. */
+/* Whether @t has a lease group on any partition of which this node has a replica. */
 static bool has_lease_group(const struct broker *b, const struct topic *t) {
         for (uint32_t i = 0; i < t->n_partitions; i++) {
                 const struct shard *s = broker_find_shard(b, broker_shard_of(b, t->partitions[i]));
@@ -91,7 +91,8 @@ bool schedule_is_declined(const struct shard *s,
         if (!g || (status->n_fired == 0 && !has_run(status)))
                 return false;
         w = group_waiting(g, offset);
-        /* A lease does not show that its job was declined before, but the skips do. */
+        /* If the job is leased, the group does not show whether it was declined before. The
+         * schedule's skips show that, because without no_overlap nothing else causes them. */
         return (w ? w->is_declined && !waiting_is_snoozed(w)
                   : !x->no_overlap && status->skips.n_in_row > 0 && group_lease(g, offset)) &&
                job_is_unfinished(s, x->partition_id, g, offset) && is_of_app(x);

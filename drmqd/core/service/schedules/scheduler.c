@@ -23,7 +23,8 @@
 /* An occurrence that waits for a quota is a problem of the cluster only after this time. */
 #define THROTTLED_MS 60000
 #define WARNINGS_PER_MINUTE 10u
-/* This many skips in a row give a notice. A declined job gives it at once. */
+/* After this many skips in a row, a notice is logged, and the schedule counts as skipping in the
+ * metrics. It counts as skipping at once if its last job was declined. */
 #define SKIPS_NOTICED 3u
 
 /* The leader's state for a schedule, or for the status of a removed one. */

@@ -18,7 +18,8 @@
 #include "drmqd/core/service/topic-size.h"
 #include "state/groups/leases/stalls.h"
 
-/* A struct step_turn needs about an eighth of the memory of a step. */
+/* This many struct step_turn count as one step toward the limit, because each needs about an eighth
+ * of a step's memory. */
 #define TURNS_PER_STEP 8u
 /* Parts whose batch has not come, and queues that have not tried again, are forgotten after this time. */
 #define FORGET_USEC USEC_PER_MINUTE
@@ -125,7 +126,8 @@ size_t backlog_list_waiters(const struct attempt *x, uint32_t ret[static STEP_WA
         return n;
 }
 
-/* If the list is truncated, a cycle cannot be ruled out. */
+/* Whether the full queue that @x waits for is itself waiting for the queue of @x. If the list of
+ * waiters is truncated, a cycle cannot be ruled out, so it returns true. */
 static bool is_cyclic(const struct attempt *x) {
         uint32_t waiters[STEP_WAITERS_MAX];
         const size_t n = backlog_list_waiters(x, waiters);

@@ -141,7 +141,8 @@ party_may_send(struct attempt *x, enum step_term which, const char *topic, const
 }
 
 bool rights_allow_send(struct attempt *x, const char *topic, const char *group) {
-        /* A lack of rights is reported first, because whoever approves the step must know of it. */
+        /* Check the rights before the hold on a restored copy. An approval lifts both, so the
+         * person who approves the step must be shown a missing right. */
         if (!party_may_send(x, STEP_STORER, topic, group) ||
             !party_may_send(x, STEP_CLIENT, topic, group))
                 return false;

@@ -890,10 +890,10 @@ void step_runner_pending_work(const struct step_runner *y, struct pending_work *
                                 w, 1, step->key.partition_id, step->key.offset, step->n_passed);
                 key.partition_id = step->key.partition_id + 1;
         }
-        /* These have steps that have not been read. */
+        /* The active sources have steps that have not been read yet. */
         LIST_FOREACH(&y->shard->state->steps.active, source, struct step_source, active)
                 pending_work_add(w, 0, source->partition->id, UINT64_MAX, source->next_offset);
-        /* The end of a batch is pending only while an attempt works on it. */
+        /* A step that watches a batch counts as pending only while an attempt is working on it. */
         LIST_FOREACH((struct list *) &y->attempts, x, struct attempt, link)
                 if (x->step->key.is_watch)
                         pending_work_add(w,

@@ -35,5 +35,6 @@ void step_runner_settle(struct step_runner *y);
 /* I9. Removes the partitions of deleted queues whose batches have yet to be counted, and returns how many are left. */
 size_t step_runner_filter_drops(const struct step_runner *y, uint64_t *ids, size_t n);
 bool step_runner_is_stuck(const struct step_runner *y);
-/* Adds the first step of each partition that has something to send. A batch that waits for its jobs has nothing. */
+/* Adds the first step of each partition that has something to send. A batch that is only waiting
+ * for its jobs is not pending work. */
 void step_runner_pending_work(const struct step_runner *y, struct pending_work *w);

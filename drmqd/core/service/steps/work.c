@@ -27,7 +27,8 @@ static void fail_no_memory(struct attempt *x) {
         attempt_fail(x, TROUBLE_PASSING, "the leader is out of memory");
 }
 
-/* Gateways that ran steps made the same keys, which a shard may still have. */
+/* Formats the idempotency key of a send. The format is that of the gateways that ran steps in
+ * earlier releases, because a shard may still have their keys. */
 static char *
 key_of(const struct attempt *x, const char *kind, size_t number, char key[static STEP_KEY_SIZE]) {
         (void) snprintf(key,
@@ -106,8 +107,8 @@ static bool may_call(const struct attempt *x) {
                (x->n_pending < ATTEMPT_CALLS_MAX && x->runner->n_calls < CALLS_IN_FLIGHT_MAX);
 }
 
-/* Sends the jobs without an id from the first unsent one up to @end. Every attempt divides a step into the same
- * requests. */
+/* Sends the jobs that have no id, from the first unsent one up to @end. Every attempt divides a
+ * step into the same requests, so that their idempotency keys match. */
 static void send_plain(struct attempt *x, struct step_jobs j, size_t end) {
         const bool is_whole = x->unit->first_unsent == 0 && end == json_array_size(j.jobs);
         const size_t number = (size_t) (x->unit - x->units) +
