@@ -21,18 +21,23 @@
 #include "drmqd/core/shard/shard-scrub.h"
 
 #define SAMPLE_USEC USEC_PER_SEC
-/* A sample visits every schedule, and every partition of a shard with cold data. Each delays the next sample by this. */
+/* A sample visits every schedule, and every partition of a shard with cold data. To limit that
+ * cost, each such object delays the next sample by this much. */
 #define SAMPLE_USEC_PER_OBJECT 100u
-/* An activity counts as failing for this long after a failure, which is longer than its pause between attempts. */
+/* An activity counts as failing for this long after a failure. This is longer than its pause
+ * between attempts, so that repeated failures show as one stall. */
 #define FAILING_USEC (30 * USEC_PER_SEC)
-/* The progress of groups is normally copied about once a second. */
+/* A mirror's copying of group progress counts as pending work after it has stalled for this long.
+ * It normally runs about once a second. */
 #define HELD_USEC (5 * USEC_PER_SEC)
 
-/* Of one activity on one shard. */
+/* The state of one activity on one shard. */
 struct activity_state {
         struct work_item watched;
         uint64_t amount, n_failures;
-        usec_t stalled_usec, sampled_usec; /* the time without progress at the last sample */
+        /* stalled_usec is the time without progress as of the last sample, which was taken at
+         * sampled_usec. */
+        usec_t stalled_usec, sampled_usec;
         usec_t failing_until_usec;
         bool is_logged;
 };
@@ -70,7 +75,8 @@ static void find_held_progress(const struct broker *b, struct shard *s, struct p
                 }
 }
 
-/* An attempt that fails also reads, so reading counts as progress only until the first failure. */
+/* Returns a position that grows while the cleaner reads. It is 0 after a failure, because attempts
+ * that keep failing also read, and must not count as progress. */
 static uint64_t cleaner_position(const struct shard *s) {
         struct cleaner_status c;
 
@@ -89,7 +95,8 @@ static void find_cleaning(const struct broker *b, struct shard *s, struct pendin
                         w, c.pending_bytes, c.written_bytes, c.freed_bytes, cleaner_position(s));
 }
 
-/* A pass can take long, and the shards of a node take turns with the key map. */
+/* The reads of all cleaners of the node count as progress, because a pass can take a long time, and
+ * a shard may be waiting for the key map while another one uses it. */
 static void find_compaction(const struct broker *b, struct shard *s, struct pending_work *w) {
         struct compactor_status k;
         uint64_t position = 0;
@@ -116,7 +123,8 @@ static void find_uploads(const struct broker *b, struct shard *s, struct pending
 static void find_repair(const struct broker *b, struct shard *s, struct pending_work *w) {
         shard_pending_repair(s, w);
         scrubber_pending_work(b->scrubber, s->number, w);
-        /* A voter whose log is replaced gets files from the leader. */
+        /* A transfer of files to a voter counts as a repair, because it replaces that voter's
+         * log. */
         for (unsigned i = 0; shard_is_leader(s) && i < raft_n_members(s->raft); i++) {
                 struct raft_member_status m;
                 uint64_t done_bytes, n_bytes;
@@ -171,7 +179,7 @@ static const struct activity {
         const char *name;
         void (*find)(const struct broker *b, struct shard *s, struct pending_work *w);
         enum problem_id problem;
-        usec_t limit_usec; /* without progress */
+        usec_t limit_usec; /* the time without progress that counts as a stall */
         const char *remedy;
         bool is_of_node; /* it is sampled once, with shard 0 */
 } table[] = {
@@ -224,7 +232,7 @@ static struct problem describe(const struct shard *s, size_t row) {
         return p;
 }
 
-/* Returns whether the activity has stalled or resumed. */
+/* Logs that the activity has stalled or resumed since the last call. Returns whether it has. */
 static bool log_change(const struct shard *s, size_t row) {
         struct activity_state *x = s->activities + row;
 
@@ -287,7 +295,8 @@ static void on_timer(_unused_ struct io_timer *t, void *userdata) {
                 }
         }
         if (due_usec != USEC_INFINITY)
-                (void) io_timer_set(b->io, &x->timer, due_usec); /* or after the next event */
+                /* If this fails, the next event sets the timer. */
+                (void) io_timer_set(b->io, &x->timer, due_usec);
         if (has_changed)
                 broker_settle(b);
 }

@@ -2,11 +2,13 @@
 #pragma once
 
 /*
- * The activities that work in the background, with their pending work (shard/pending-work.h) and the time of their last
- * progress. The other checks of health.c know causes. This one reports work that does not move, whatever the cause.
+ * Tracks the activities that work in the background, with their pending work (shard/pending-work.h)
+ * and the time of their last progress. The other checks of health.c each look for a particular
+ * cause. This one reports work that makes no progress, whatever the cause.
  *
  *  I1  Work that is paused on purpose, or that is not due yet, is not pending.
- *  I2  The work is sampled shortly after an event, and when a limit runs out. An idle node without work has no timer.
+ *  I2  The work is sampled shortly after an event, and when an activity's time limit expires. An
+ *      idle node without work has no timer.
  */
 
 #include "base/problems.h"

@@ -155,7 +155,8 @@ add_group(struct group_series *s, const struct shard *shard, struct group *g, bo
                 n_due > 0 ? ages_of_group_ms(coordinator_ages(shard->coordinator), g) : 0);
 }
 
-/* The sum of the pairs without a series has the workers of its largest partition. Returns the cost. */
+/* Counts the group's workers into @s, and returns the cost. The groups without a series of their
+ * own share one, which reports the highest count of any of their partitions. */
 static unsigned add_workers(struct group_scrape *x, struct group_series *s, const struct group *g) {
         _cleanup_(worker_set_done) struct worker_set own = {};
         struct worker_set *set = s == &x->sums.leases.others ? &own : &s->workers;

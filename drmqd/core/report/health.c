@@ -58,7 +58,8 @@ bool broker_ignores_peers(const struct broker *b) {
         if (!b->has_peers || !self || self->incarnation != b->shard_config.incarnation ||
             !shard_is_alone(broker_metadata(b)))
                 return false;
-        /* An entry that is not applied yet may add a node. */
+        /* While the node starts, wait until shard 0 has applied its whole log, because a remaining
+         * entry may add a node. */
         if (b->stage == BROKER_STARTING &&
             broker_metadata_state(b)->index < shard_log_last_index(broker_metadata(b)->log))
                 return false;
@@ -125,7 +126,8 @@ static void check_storage(const struct broker *b, const struct shard *s, struct 
                 return;
         }
         shard_log_stats(s->log, &stats);
-        /* A follower's disk rejects no write: the leader reports it if too few have room. */
+        /* A full disk on a follower does not reject writes, so it has its own message. If too few
+         * replicas have space, the leader reports that. */
         if (stats.is_below_reserve && !shard_is_leader(s) && shard_has_others(s))
                 add_own(l, PROBLEM_DISK_FULL, s, "has no room for new messages on this node");
         else if (stats.is_short_of_space)
@@ -219,7 +221,8 @@ static void check_replication(const struct broker *b, bool is_merged, struct pro
 
 /* ---- Features ---- */
 
-/* A node that has just joined has no level yet, and is reported as catching up. */
+/* Reports data below FEATURE_LEVEL_FLOOR. A node that has just joined and has applied nothing is
+ * exempt: it has no level yet, and is reported as catching up. */
 static void check_floor(const struct broker *b, struct problem_list *l) {
         const struct state *metadata = broker_metadata_state(b);
 

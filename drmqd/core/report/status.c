@@ -299,7 +299,8 @@ static void send_cluster_settings(struct request *r) {
                 drmq__proto__config_key__init(k);
                 k->name = s->key;
                 k->value = s->value;
-                /* With its unit, an exported value can be applied again. */
+                /* Add the unit to a duration that was stored without one, so that the exported
+                 * value is accepted when it is applied again. */
                 if (is_time_without_unit(r->broker, s)) {
                         k->value = times[answer.n_key].text;
                         (void) snprintf(k->value, sizeof(times->text), "%ss", s->value);

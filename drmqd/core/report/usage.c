@@ -73,7 +73,8 @@ void usage_count_queue(const struct broker *b,
         ret->n_visible = c.n_ready;
 }
 
-/* The stored setting counts too, because it reaches the shard a moment later, and only for a group that has joined. */
+/* Whether shard 0 stores a limit per key for the group. The shard's own copy is not enough, because
+ * it arrives a moment later, and only for a group that has joined. */
 static bool limits_keys(const struct state *metadata, const char *group) {
         const uint32_t limit = stored_get(metadata, group, DRMQ_GROUP_PER_KEY).value;
 
@@ -85,7 +86,7 @@ bool usage_has_keyed_jobs(const struct broker *b, const struct shard *s, uint64_
         const struct topic_partition *tp = state_topic_partition(metadata, partition_id);
         const struct partition *p = state_partition(s->state, partition_id);
         char declared[TOPIC_NAME_MAX + 1];
-        const char *awaited = NULL; /* a group with a limit that is known to come */
+        const char *awaited = NULL; /* a group with a limit that is expected to join */
 
         if (!p || !tp)
                 return false;
@@ -144,7 +145,8 @@ int usage_fill(const struct broker *b,
 
         char guess[TOPIC_NAME_MAX + 1];
 
-        /* Any other guess names a group that is about to join. */
+        /* Only a guess of RESULT_GROUP_DEFAULT is reported as the slowest reader, because any other
+         * guess names a group that is about to join. */
         if (p && p->policy.policy.values[POLICY_CLEANUP] == CLEANUP_ACKED &&
             status->first_offset < status->next_offset &&
             guess_is_awaited(b, s, status->partition_id, guess) &&
