@@ -314,7 +314,8 @@ static int copy_row(struct refill *f) {
 /* Returns false if no partition is left. */
 static bool begin_partition(struct refill *f) {
         if (f->input->health != PACK_UNREADABLE) {
-                /* While this file was missing, the repair of a sibling may have fetched one of its partitions. */
+                /* Skip the partitions that a sibling pack has. While this file was missing, the
+                 * repair of that sibling may have fetched one of them. */
                 while (f->n_begun < f->input->n_extents &&
                        store_sibling_has(
                                f->store, f->at, f->input->extents[f->n_begun].partition_id))

@@ -10,7 +10,8 @@
 /* How soon the scrubber looks again while it waits for something that sends no event. */
 #define SCRUB_POLL_USEC (100 * USEC_PER_MSEC)
 
-/* Entry indices and a slot identify data files, because the cleaner renames and merges them. */
+/* A data file is identified by its range of entries and its slot instead of its name, because the
+ * cleaner renames and merges files. */
 struct scrub_place {
         uint64_t shard;
         enum file_kind kind;
@@ -75,7 +76,9 @@ struct scrubber {
         struct io_timer repair_timer;
         struct probe repair_probe;
         struct finding *current;
-        uint64_t n_first_steps; /* of checks in the first attempts at findings */
+        /* Counts the steps of file checks during the first attempt to repair each finding.
+         * scrubber_pending_work() reports it as progress. */
+        uint64_t n_first_steps;
         uint64_t tried;         /* identifies the corruption that the last repair was started for */
         int repair_error;       /* of that repair */
         usec_t wait_usec; /* the shard is given until then to finish it; 0: nothing is awaited */

@@ -90,7 +90,7 @@ void scrubber_doubt_entries(struct scrubber *x,
         struct finding *f = scrub_suspect(
                 x, &(struct scrub_place){ s->number, FILE_DATA, first_index, last_index, 0 });
 
-        if (f) /* otherwise the next pass finds it */
+        if (f) /* if it is NULL, the next pass finds the corruption */
                 f->is_from_reader = !f->is_confirmed;
 }
 
@@ -150,7 +150,8 @@ unsigned scrubber_n_corrupt(const struct scrubber *x, uint64_t shard) {
 }
 
 void scrubber_pending_work(const struct scrubber *x, uint64_t shard, struct pending_work *w) {
-        /* Findings take turns. An attempt after the first makes progress only if it succeeds. */
+        /* Findings are repaired in turn. Only the first attempt at each counts as progress while it
+         * runs, so that repeated failures show as a stall. */
         LIST_FOREACH(&x->findings, f, struct finding, link)
                 if (f->place.shard == shard && !f->is_exhausted)
                         pending_work_add(w,

@@ -42,7 +42,8 @@ void scrubber_forget(struct scrubber *x, const struct shard *s);
 void scrubber_notice(struct scrubber *x, const struct shard *s);
 /* Has a pack checked, unless it is known to be corrupt already. */
 void scrubber_doubt(struct scrubber *x, const struct shard *s, const struct pack *p);
-/* The same for entries of the Raft log that a reader could not read. */
+/* Reports entries of the Raft log that a reader could not read, so that the scrubber checks their
+ * file. */
 void scrubber_doubt_entries(struct scrubber *x,
                             const struct shard *s,
                             uint64_t first_index,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Both ends of the request for the leader's deletions. The invariants are those of ship-room.h. */
+/* The replica's and the leader's side of the request for the leader's deletions. The invariants are
+ * those of ship-room.h. */
 #include "drmqd/core/repair/ship-room.h"
 
 #include "base/alloc.h"
@@ -11,10 +12,12 @@
 #include "log/store/gaps.h"
 #include "proto/message.h"
 
-/* A shortage that ends within this time is left to the replica's own cleaner. */
+/* A replica that lacks space for entries waits this long before it asks the leader, because its own
+ * cleaner may end a brief shortage. */
 #define STALLED_USEC USEC_PER_SEC
 #define ASK_AGAIN_USEC (3 * USEC_PER_SEC)
-/* The next gaps are requested as soon as the cleaner has removed the last ones. */
+/* The interval for checking whether the cleaner has removed the last gaps, so that the next ones
+ * can be requested. */
 #define POLL_USEC (20 * USEC_PER_MSEC)
 #define REPORT_USEC_MAX (5 * USEC_PER_MINUTE)
 #define HEADER_ROOM_BYTES 4096u
@@ -26,19 +29,22 @@ struct ship_room {
         struct peer_call call;
         bool is_active;      /* the timer is set, or the call is pending */
         uint64_t file_bytes; /* ship_room_on_files() */
-        bool reports_files;  /* the leader has yet to learn that they did not fit */
+        /* The leader has not been told yet that its files did not fit. */
+        bool reports_files;
         bool has_response;
-        uint64_t live_bytes; /* by the leader's last response */
+        uint64_t live_bytes; /* the leader's, from its last response */
         bool is_receiving;   /* ship_room_on_attempt() */
-        bool awaits_gaps;    /* the last request asked for some */
-        usec_t due_usec;     /* until then, only gaps are a reason for a request */
-        uint64_t backlog_index, backlog_bytes; /* the entries after this one have about that size */
-        uint64_t leader_index;                 /* its last applied entry */
-        usec_t leader_usec;                    /* since when */
-        usec_t report_usec,
-                report_pause_usec; /* until then, no room for entries is no reason to clean */
+        bool awaits_gaps;    /* the last request asked for gaps */
+        usec_t due_usec;     /* until then, a request is sent only to get gaps */
+        /* The leader's entries after backlog_index have about backlog_bytes. */
+        uint64_t backlog_index, backlog_bytes;
+        uint64_t leader_index; /* the leader's last applied entry */
+        usec_t leader_usec;    /* when leader_index last changed */
+        /* Until report_usec, a lack of space for entries is not reported again, because each report
+         * can start the leader's cleaner. The pause doubles with each report. */
+        usec_t report_usec, report_pause_usec;
 
-        /* On the leader, which searches for one replica at a time. */
+        /* The leader's search for gaps. It serves one replica at a time. */
         struct gap_search *search;
         struct io_job job;
         struct request *request;
@@ -48,7 +54,7 @@ struct ship_room {
 
 /* ---- The leader's side ---- */
 
-/* An estimate of the shard's messages that must be on the local disk. */
+/* Estimates the size of the shard's live messages that must be on the local disk. */
 static uint64_t live_bytes(const struct state *state) {
         uint64_t n_bytes = 0;
 
@@ -83,7 +89,9 @@ static uint64_t uncompacted_bytes(const struct shard *s) {
         return n_bytes;
 }
 
-/* Files are sent as they are, so the deleted messages in them take the replica's space too. */
+/* Starts the leader's cleaner if that could save the @missing_bytes that a replica lacks. Deleted
+ * messages count only if the replica @needs_files, because files are sent as they are, with the
+ * deleted messages in them. */
 static void clean_for(struct shard *s, uint64_t missing_bytes, bool needs_files) {
         struct cleaner_status status;
         struct shard_log_stats stats;
@@ -99,7 +107,9 @@ static void clean_for(struct shard *s, uint64_t missing_bytes, bool needs_files)
                 cleaner_request(s->cleaner);
 }
 
-/* It need not be established: it may be unable to commit anything until the replica has room. Otherwise, this fails @r. */
+/* Returns the shard if this node leads it in @term. Otherwise, it fails @r and returns nullptr. The
+ * leader need not be established, because it may be unable to commit anything until the replica has
+ * room. */
 static struct shard *led_shard(const struct ship_room *m, struct request *r, uint64_t term) {
         struct shard *s = broker_find_shard(m->broker, m->number);
 
@@ -144,7 +154,7 @@ static int run_search(struct io_job *job) {
         return gap_search_step(CONTAINER_OF(job, struct ship_room, job)->search);
 }
 
-/* What was found before an error is sent too. */
+/* If the search has failed or run out of time, the gaps that it has found so far are sent. */
 static void on_searched(struct io_job *job, int r) {
         struct ship_room *m = CONTAINER_OF(job, struct ship_room, job);
         struct shard *s = led_shard(m, m->request, m->request_term);
@@ -163,7 +173,8 @@ static bool begin_search(struct ship_room *m, const struct shard *s, struct requ
         _cleanup_(store_rules_done) struct store_rules question = {};
         struct store *store = shard_log_store(s->log);
 
-        /* R1: the last applied entry must account for all gaps. */
+        /* R1: do not search if the store is ahead of the state, because the last applied entry must
+         * account for all gaps that are reported. */
         if (m->search || s->install || shard_is_pruned(s) || s->state->index < store->last_index ||
             store_rules_decode(r->frame.table.data, r->frame.table.size, &question) < 0 ||
             gap_search_new(s->io, store, &question, &m->search) < 0)
@@ -196,7 +207,7 @@ static bool is_stalled(const struct shard *s) {
         return !list_is_empty((struct list *) &s->arrived) && shard_log_is_below_reserve(s->log);
 }
 
-/* Returns the shard while it waits for room. */
+/* Returns the shard if its replica is waiting for disk space, or nullptr. */
 static struct shard *waiting_shard(const struct ship_room *m) {
         struct shard *s = broker_find_shard(m->broker, m->number);
 
@@ -213,7 +224,9 @@ static void ask_after(struct ship_room *m, usec_t usec) {
         m->is_active = io_timer_set(io, &m->timer, usec_add(io_now(io), usec)) >= 0;
 }
 
-/* The reserve is not spent on entries while the shard goes on committing without this replica. */
+/* Tells the cleaner how much this replica must grow to catch up. While the leader keeps committing
+ * without the replica, that size counts as unlimited, so that the disk's reserve is not spent on
+ * entries. */
 static void note_backlog(struct ship_room *m, struct shard *s, uint64_t leader_index) {
         const uint64_t own_index = shard_log_last_index(s->log);
         const usec_t now = io_now(s->io);
@@ -221,7 +234,8 @@ static void note_backlog(struct ship_room *m, struct shard *s, uint64_t leader_i
         if (m->leader_index != leader_index)
                 m->leader_usec = now;
         m->leader_index = leader_index;
-        /* A compaction or a purge lowers the leader's live bytes, but the entries that wait here do not shrink. */
+        /* Keep the highest estimate until this log grows. A compaction or a purge lowers the
+         * leader's live bytes, but does not shrink the entries that this replica still needs. */
         if (m->backlog_index != own_index)
                 m->backlog_bytes = 0;
         m->backlog_index = own_index;
@@ -250,7 +264,8 @@ static void on_answer(struct peer_call *c, int error, const struct frame *answer
                     0)
                 return;
 
-        /* The leader's files follow its live messages, so a purge ends the wait for room. */
+        /* Adjust the expected size of the leader's files by the change in its live bytes, so that a
+         * purge on the leader can end the wait for space. */
         if (m->has_response && m->file_bytes > 0)
                 m->file_bytes =
                         MAX(m->file_bytes + a->live_bytes, m->live_bytes + 1) - m->live_bytes;
@@ -288,7 +303,9 @@ static void ask(struct ship_room *m, const struct shard *s) {
         q.shard = s->number;
         q.term = raft_term(s->raft);
         q.wants_deletions = true;
-        /* The leader cleans once for each attempt, and only after this replica has done its part. */
+        /* A report of missing bytes can start the leader's cleaner. It is therefore sent once for
+         * each failed transfer, and only after a first response has let this replica prune its own
+         * files. */
         if (m->reports_files && m->has_response) {
                 q.missing_bytes = ship_room_missing_bytes(b, s, m->file_bytes);
                 m->reports_files = false;

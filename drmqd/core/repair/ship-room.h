@@ -2,9 +2,10 @@
 #pragma once
 
 /*
- * Makes room for a replica that is behind. The entries that delete its messages come after those for which it has
- * no room, or they come with the leader's files. It therefore asks the leader which messages are deleted, and its
- * cleaner frees them in advance. The catch-up then continues as usual, by entries or by files.
+ * Frees disk space on a replica that is too full to catch up. It cannot wait for the entries that
+ * delete its messages, because they come after those for which it has no room, or with the leader's
+ * files. It therefore asks the leader which messages are deleted, and its cleaner frees them in
+ * advance. The catch-up then continues as usual, by entries or by files.
  *
  *     replica                                              leader
  *     CATCH_UP_OPEN wants_deletions, missing bytes    ->   cleans, if its files have that much to spare
@@ -22,32 +23,35 @@
  *      that record.
  *  R4  The state of a pruned replica lists messages that its files lack. It serves no read, and is the source of no
  *      repair, backup or child shard. Its cleaner works only with a leader's deletions.
- *  R5  If log.sync is relaxed, a majority can lose D. A replica that meets another entry in its place is replaced, as
- *      one is that has applied a lost entry.
+ *  R5  If log.sync is relaxed, a majority can lose D. If a pruned replica finds another entry in
+ *      place of D, it is replaced, like a replica that has applied a lost entry.
  */
 
 #include "drmqd/core/conn/request.h"
 
 struct ship_room;
 
-/* One for each replica. Returns NULL without memory. */
+/* Each replica has one. Returns NULL if there is no memory. */
 struct ship_room *ship_room_new(struct broker *b, uint64_t shard);
 struct ship_room *ship_room_free(struct ship_room *m);
 
-/* The log has no room for an entry of the leader. */
+/* Call it when the log has no space for an entry from the leader. */
 void ship_room_on_stalled(struct ship_room *m);
-/* The disk has no room for @n_bytes of the leader's files. 0: no files wait any more. */
+/* Call it when the disk has no space for @n_bytes of the leader's files, and with 0 when no files
+ * are waiting. */
 void ship_room_on_files(struct ship_room *m, uint64_t n_bytes);
-/* A transfer begins. It holds the replica's packs, so no gaps are requested until ship_room_on_files(). */
+/* Call it when a transfer of files begins. No gaps are requested until the next
+ * ship_room_on_files(), because the transfer holds the replica's packs. */
 void ship_room_on_attempt(struct ship_room *m);
 /* Whether the files that did not fit would fit now. */
 bool ship_room_has_come(const struct ship_room *m);
 /* By how much the replica must grow before it has caught up; 0 if it does not wait for room. */
 uint64_t ship_room_needed_bytes(const struct ship_room *m);
-/* How much the disk of @s lacks for @n_bytes and the reserve. */
+/* Returns how many more free bytes the disk of @s needs to hold @n_bytes and the reserve. */
 uint64_t ship_room_missing_bytes(const struct broker *b, const struct shard *s, uint64_t n_bytes);
 
-/* The leader's side. @needs_files: the replica that asks is not sent entries. */
+/* Responds to a replica's request, on the leader. @needs_files is true if that replica catches up
+ * by files instead of entries. */
 void ship_room_answer(struct ship_room *m,
                       struct request *r,
                       const Drmq__Proto__CatchUpOpenRequest *q,

@@ -87,7 +87,7 @@ struct ship_sink {
         uint64_t keep_index; /* our own store stays up to here */
         uint64_t manifest_bytes, n_corrupt;
         uint64_t n_bytes, done_bytes;
-        uint64_t here_bytes; /* of those, what an earlier sink has left */
+        uint64_t here_bytes; /* of n_bytes, those left by an earlier transfer */
 
         struct row *rows; /* of a sink before this one: those that may still count */
         size_t n_rows, n_rows_allocated, row_i;
@@ -677,7 +677,8 @@ static unsigned sink_depth(const struct ship_sink *s) {
 
         if (!s->is_quick || !s->events->round_trip_usec)
                 return 1;
-        /* A new link has no measured round trip for up to a second. */
+        /* A new link has no measured round trip for up to a second, so the duration of the opening
+         * request is used until then. */
         round_trip_usec = s->events->round_trip_usec(s->userdata) ?: s->open_usec;
         return (unsigned) MIN(1 + round_trip_usec / READ_AHEAD_USEC, (usec_t) READS_MAX);
 }

@@ -70,7 +70,7 @@ struct receipt {
         uint64_t n_bytes;
         int failure;       /* the last one that was told: a row of the same is told once */
         usec_t retry_usec; /* there was no room: until then nothing is begun from the same leader */
-        bool awaits_room;  /* that wait ends when the free space is enough */
+        bool awaits_room;  /* that wait ends early if enough space becomes free */
         usec_t pause_usec; /* so long was waited before; 0: there was room */
         uint64_t damaged[RAFT_MEMBERS_MAX]; /* who has sent damaged files, since all was well */
         unsigned n_damaged;
@@ -395,7 +395,9 @@ static void receipt_failed(struct receipt *c, int error, const char *what) {
         if (error == -EBADMSG)
                 receipt_note_damage(c);
         if (lacks_room) {
-                c->replaces_store = false; /* pruning also removes what prevents the mix */
+                /* Try again to keep the local store, because pruning also removes the messages that
+                 * kept its packs from being mixed with the sender's. */
+                c->replaces_store = false;
                 c->awaits_room = !ship_room_has_come(c->room);
                 c->pause_usec = MIN(MAX(2 * c->pause_usec, ROOM_USEC), ROOM_USEC_MAX);
                 c->retry_usec = usec_add(io_now(b->io), c->pause_usec);
