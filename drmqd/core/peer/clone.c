@@ -31,7 +31,8 @@ static struct link *incumbent_of(const struct link *l) {
                        : NULL;
 }
 
-/* A machine that was cloned with its memory keeps its run id. A second CONTROL lane is therefore always probed. */
+/* Whether both links lead to the same process. A machine that was cloned with its memory has the
+ * same run id too, so clone_hold() probes a second CONTROL link even if this returns true. */
 static bool is_same_process(const struct link *a, const struct link *b) {
         return a->theirs.run_id == b->theirs.run_id;
 }

@@ -11,7 +11,7 @@
  *      PEER_SOCKET_BYTES wait in it, rows before appends, pings too; answers, of which each was asked
  *      for, are put there at once.
  *  I4  What another node says of itself counts once it has proved it (where there is a secret);
- *      until then it is told what our hello has and nothing else, and can only be rejected.
+ *      until then, it receives nothing but this node's hello or a rejection.
  */
 #include "drmqd/core/peer/link.h"
 
@@ -396,8 +396,9 @@ static void link_write(struct link *l) {
 
 /* ---- Handshake ---- */
 
-/* Whether the hellos permit a link; if not, l->why has the reason. The levels come first, because the hello of a node
- * that is too old does not show whether it has a secret. */
+/* Whether the two hellos permit a link. If not, l->why has the reason. The feature levels are
+ * checked first, because the hello of a node that is too old does not show whether it has a
+ * secret. */
 static bool link_check_hellos(struct link *l) {
         if (!peer_levels_overlap(&l->mine, &l->theirs, l->why))
                 peers_on_other_levels(l);
@@ -413,7 +414,8 @@ static bool link_check_hellos(struct link *l) {
         return false;
 }
 
-/* @code NONE: they are accepted. Else why they are refused. */
+/* Sends PEER_PROOF. It accepts the peer if @code is DRMQ_ERROR_NONE, and otherwise rejects it with
+ * @code and @text. */
 static int link_send_proof(struct link *l, enum drmq_error code, const char *text) {
         Drmq__Proto__PeerProof m = DRMQ__PROTO__PEER_PROOF__INIT;
         Drmq__Proto__Error e = DRMQ__PROTO__ERROR__INIT;
@@ -559,7 +561,8 @@ static int link_take_hello_answer(struct link *l, const struct frame *f) {
         return 0;
 }
 
-/* Their verdict. If we dialed, it is their welcome. */
+/* Handles the peer's PEER_PROOF, which accepts or rejects this node. If this node has dialed, an
+ * acceptance completes the handshake. */
 static int link_take_proof(struct link *l, const struct frame *f) {
         Drmq__Proto__PeerProof *m = NULL;
         int r;
@@ -1020,7 +1023,8 @@ static int link_push_hello(struct link *l, uint16_t flags, uint64_t correlation)
         return r;
 }
 
-/* They dialed: responds to their hello with ours, or with the reason why they are rejected. */
+/* Responds to the hello of a peer that has dialed, with this node's hello or with the reason for a
+ * rejection. */
 static int link_answer_hello(struct link *l, uint64_t correlation) {
         Drmq__Proto__ErrorResponse m = DRMQ__PROTO__ERROR_RESPONSE__INIT;
         Drmq__Proto__Error e = DRMQ__PROTO__ERROR__INIT;

@@ -11,9 +11,11 @@ enum link_stage {
         LINK_GREETING,   /* it stands; their hello is awaited */
         LINK_ENCRYPTING, /* the hellos are exchanged; TLS is being set up */
         LINK_CONFIRMING, /* their bound proof is awaited */
-        LINK_PROVING,    /* their verdict is awaited */
+        LINK_PROVING,    /* their PEER_PROOF is awaited */
         LINK_HELD,       /* their node is connected already, and that link is being probed */
-        LINK_REJECTED, /* their hello got an error; they close the link, so that the error is not lost */
+        /* Their hello got an error response. The peer closes the link, because the error could be
+         * lost if this node did. */
+        LINK_REJECTED,
         LINK_STANDS,
         LINK_ENDED, /* freed by peers_settle() */
 };
@@ -236,9 +238,10 @@ int peers_on_up(struct link *l);
 void peers_on_down(struct link *l);
 /* We, or they, refuse; kept and told. @by_them: they proved who they are. */
 void peers_on_refusal(struct link *l, enum drmq_error code, const char *text, bool by_them);
-/* It has proved nothing, and is rejected for l->why. */
+/* Called if the peer is rejected before it has proved its identity. The reason is in l->why. */
 void peers_on_unproved(struct link *l);
-/* It is rejected for lack of a common feature level. The list of nodes shows that, whichever side has dialed. */
+/* Called if the peer is rejected because it has no feature level in common with this node. The list
+ * of nodes shows that, whichever side has dialed. */
 void peers_on_other_levels(struct link *l);
 void peers_on_ping(struct link *l, const struct frame *f);
 /* What we know of who says to be this. */
