@@ -132,7 +132,7 @@ struct broker {
         usec_t rejection_log_usec;
         struct user_loads *users; /* conn/client-load.h; NULL: none yet */
         struct list dirty_conns;
-        uint64_t n_events; /* that have been settled; see conn/turn.h */
+        uint64_t n_events; /* the number of finished events; see conn/turn.h */
         /* Who waits for the budget of requests: in the order in which they are let in; and for the
          * one of small requests. */
         struct list paused_conns;

@@ -38,7 +38,8 @@ size_t broker_shard_place(const struct broker *b, uint64_t number) {
 }
 
 struct shard *broker_find_shard(const struct broker *b, uint64_t number) {
-        /* Most nodes have a replica of every shard. */
+        /* Try the shard's number as its index before searching, because most nodes have a replica
+         * of every shard. */
         const size_t i = number < b->n_shards && b->shards[number]->number == number
                                  ? number
                                  : broker_shard_place(b, number);

@@ -30,8 +30,8 @@ enum drmq_error broker_route(const struct broker *b, uint64_t partition_id, stru
 enum drmq_error broker_refusal(const struct broker *b, const struct shard *s);
 /* What a waiter's error means to who asked. */
 enum drmq_error broker_outcome(const struct shard *s, int error);
-/* Where an asked offset lies (drmqd/core/service/fetch.c uses it too). Returns the error of broker_route().
- * After one, the bounds are unknown, and must not be reported although they are set to 0. */
+/* Gets the partition's first and next offset on this node. Returns the error of broker_route().
+ * After an error, both are set to 0, but they are unknown and must not be reported. */
 enum drmq_error partition_bounds(const struct broker *b,
                                  uint64_t partition_id,
                                  uint64_t *ret_first,
