@@ -48,7 +48,8 @@ static int handle_versions(struct kafka_call *call) {
         const struct broker *b = call->broker;
         const uint64_t logged =
                 b->n_shards > 0 ? broker_metadata_state(b)->cluster.feature_level : 0;
-        /* A client keeps the features that it learns while the node starts. */
+        /* Never report a level below the floor, because a client that connects while the node
+         * starts would keep that level. */
         const int16_t level = (int16_t) MAX(logged, (uint64_t) FEATURE_LEVEL_FLOOR);
         struct feature supported[] = {
                 { "drmq.feature.level", FEATURE_LEVEL_FLOOR, FEATURE_LEVEL_MAX },

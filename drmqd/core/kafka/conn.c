@@ -251,7 +251,8 @@ static void conn_charge_as_polls(struct conn *c) {
                         call_close(call, -ENOBUFS);
 }
 
-/* I1. @taken: the call that the connection's turn has just admitted, or nullptr. */
+/* I1. Runs the connection's calls. @taken is a call that turn_admits() has already counted, or
+ * nullptr. */
 static void conn_run(struct conn *c, const struct kafka_call *taken) {
         bool is_first = true;
 

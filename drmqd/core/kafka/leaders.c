@@ -181,8 +181,9 @@ static bool knows_all_members(const struct kafka_call *call) {
         return true;
 }
 
-/* The placement of a shard that is moving names only its destinations. If those are down or have received
- * nothing yet, the replicas are on other nodes. */
+/* Asks the nodes outside a shard's placement for their view. While a shard moves, its placement
+ * names only the destinations. If those are down or have received nothing yet, only other nodes
+ * have its replicas. */
 static int ask_other_nodes(struct kafka_call *call) {
         const struct kafka_shards *m = call->state;
 

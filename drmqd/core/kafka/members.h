@@ -16,7 +16,8 @@ struct kafka_member {
         struct kafka_bytes protocols;
         struct kafka_bytes assignment;
 
-        /* The rest is stored only if there is a host. Members from early releases have none. */
+        /* The fields from here on are stored only if there is a host. Members that early releases
+         * have stored have none. */
         const char *host;
         /* KIP-848 members only. NULL is written as an empty string, which means none. */
         const char *assignor;

@@ -52,7 +52,9 @@ static int respond(struct kafka_call *call) {
                                 p->error = (*p->reply)->error == DRMQ_ERROR_NOT_PERMITTED
                                                    ? KAFKA_POLICY_VIOLATION
                                                    : kafka_partition_error((*p->reply)->error);
-                        /* If the partition has left since, the requested offset is the best that is known. */
+                        /* Report the partition's first offset. If the partition has left this node
+                         * since the purge, the requested offset is reported as the best
+                         * estimate. */
                         if (p->error != KAFKA_NONE)
                                 p->offset = -1;
                         else if (partition_bounds(call->broker, p->id, &first, &next) ==

@@ -360,8 +360,9 @@ static int follow_session(struct kafka_call *call) {
         return list_reported(call, session);
 }
 
-/* The native fetch has moved all partitions that it has read to the back of the session. Those that were left out keep
- * their places, because only the first batch of a response may exceed the limits. */
+/* The native fetch has moved all partitions that it has read to the back of the session. This moves
+ * those whose batches did not fit back to the front. Otherwise, a large batch might never be sent,
+ * because only the first batch of a response may exceed the limits. */
 static void keep_places(const struct kafka_call *call) {
         const struct fetch_request *q = call->body;
         const struct fetch_session *session = find_session(call);
@@ -413,7 +414,8 @@ static int respond(struct kafka_call *call) {
                         if (select_batches(call, &c, p) < 0)
                                 return -ENOMEM;
                 }
-                /* A consumer retries a storage error without limit, and tells nobody. */
+                /* Corruption is not reported as a storage error, because a consumer would retry
+                 * that indefinitely without notifying the application. */
                 if (e)
                         p->error = e->code == DRMQ_ERROR_DAMAGED ? KAFKA_CORRUPT_MESSAGE
                                                                  : kafka_partition_error(e->code);

@@ -288,7 +288,7 @@ static int batch_compare(const void *a, const void *b) {
                    be64_load(((const struct slice *) b)->data));
 }
 
-/* Returns the member's lease at @offset if it is still that of the delivery, or NULL. */
+/* Returns the lease at @offset if the member still holds it from the delivery @d, or NULL. */
 static struct lease *lease_of(const struct share_call *q,
                               const struct share_partition *p,
                               const Drmq__Proto__GroupDelivery *d,
@@ -300,7 +300,8 @@ static struct lease *lease_of(const struct share_call *q,
         return l && l->member == m && l->delivery == d->delivery ? l : nullptr;
 }
 
-/* After a restart or on a new connection, a member gets its leases again. Unlike libdrmq, a Kafka client does not discard them. */
+/* Logs that @n messages are delivered a second time. After a restart or on a new connection, a
+ * member is sent its leases again, and unlike libdrmq, a Kafka client does not discard them. */
 static void count_repeats(const struct share_call *q,
                           const struct share_partition *p,
                           const Drmq__Proto__GroupDelivery *d,
