@@ -14,10 +14,11 @@
 
 #define READ_BYTES ((size_t) 16 << 10)
 /* I1: for each second. */
+/* The most messages of one batch that are examined because they have failed or were snoozed. */
 #define LOOP_BYTES_MAX ((size_t) 1 << 20)
 #define SAMPLES_MAX ((size_t) 1 << 18)
 #define UNUSED_USEC_MAX (10 * USEC_PER_MINUTE)
-constexpr unsigned RETURNED_MAX = 1024; /* in one batch */
+constexpr unsigned RETURNED_MAX = 1024;
 
 struct due_message {
         uint64_t offset;
@@ -32,7 +33,8 @@ struct sample {
         usec_t used_usec;
         uint64_t partition_id;
         uint64_t group_id;    /* 0 for a reader that commits offsets */
-        bool is_unjoined;     /* and for a group from group_init_unjoined() */
+        /* group_id is also 0 if this is set: see group_init_unjoined(). */
+        bool is_unjoined;
         uint64_t first, next; /* the reader's first due offset, and where the search continues */
         struct due_message oldest;
         uint64_t age_ms;
@@ -76,7 +78,8 @@ static uint64_t next_due(const struct reader *r, uint64_t offset) {
         return job_search_next(&search, &found) ? found.offset : search.next.offset;
 }
 
-/* Grows with each failure and snooze of a message that is not leased. */
+/* Returns how often a waiting message has failed or been snoozed. It returns 0 for any other
+ * message, such as a leased one. */
 static uint32_t count_waits(const struct reader *r, uint64_t offset) {
         const struct waiting *w = r->group ? group_waiting(r->group, offset) : nullptr;
 
@@ -119,7 +122,9 @@ static void consider_slice(const struct reader *r, const struct log_read_slice *
         r->sample->next = (uint64_t) batch_next_offset(&v);
         if (offset >= r->sample->next || !has_messages(r, slice->batch, &v))
                 return;
-        /* A message that has returned does not tell the age of the rest of its batch. */
+        /* A message that has failed or was snoozed has a due time of its own, which says nothing
+         * about the rest of its batch. After such a message, the next due one is therefore examined
+         * too. */
         for (unsigned i = 0; offset < r->sample->next && i < RETURNED_MAX; i++) {
                 consider(r,
                          (struct due_message){ offset,
@@ -375,7 +380,8 @@ void each_uncommitted(
                         const struct topic_partition *tp =
                                 state_topic_partition(broker_metadata_state(b), owned->id);
 
-                        /* A shard has no state for a partition until its first message. */
+                        /* The partition is looked up in the metadata, because its shard has no
+                         * state for it until its first message. */
                         if (tp && broker_shard_of(b, tp) == s->number &&
                             !state_position(s->state, g->name, owned->id, &offset) &&
                             !groups_find(&s->state->groups, owned->id, g->name))

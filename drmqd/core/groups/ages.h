@@ -6,8 +6,9 @@
  * its delay. Those times are only in the log, so the leader reads the first due batches and keeps the result as a
  * "sample". It reads only when a report needs an age, and not again until the reader has moved.
  *
- * After a back-off or a snooze, a message is due from the end of that, which the group knows. If it has returned without such a
- * time, as after a release, it counts from the first report that finds it.
+ * After a back-off or a snooze, a message's age counts from the end of that delay, which the group
+ * knows. If a message has returned without a delay, as after a release, its age counts from the
+ * first report that finds it.
  *
  *  I1  The event loop reads only from the page cache, and only a limited amount. Jobs read the rest.
  *  I2  While a sample waits for a job, reports get the age that it had before.

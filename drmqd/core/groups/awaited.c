@@ -8,7 +8,8 @@
 #include "state/topics/mirrors.h"
 #include "state/topics/topic-configs.h"
 
-/* A declaration takes precedence, also if a client has written both lines. */
+/* A declared group takes precedence over a guessed one, even if a client has written both lines
+ * into the configs. */
 bool topic_guessed_group(const struct topic *t, char ret[static TOPIC_NAME_MAX + 1]) {
         return queue_config_string(t->policy.configs, GUESSED_GROUP, ret, TOPIC_NAME_MAX + 1) &&
                !config_text_find(t->policy.configs, DECLARED_GROUP);

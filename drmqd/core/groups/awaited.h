@@ -12,7 +12,7 @@
 #include "base/text/parse.h"
 #include "drmqd/core/node/core.h"
 
-/* Leaders below this level would remove the mark of such a pause. */
+/* A leader below this feature level would remove the mark that pauses an awaited group. */
 #define FEATURE_LEVEL_AWAITED 15u
 
 struct awaiting {
@@ -28,8 +28,9 @@ bool awaited_find(const struct broker *b,
                   const struct shard *s,
                   const struct partition *p,
                   struct awaiting *ret);
-/* Like awaited_find(), but it also needs FEATURE_LEVEL_AWAITED. It makes @ret_group stand for the group, as
- * group_init_unjoined() does, with the name in @ret. */
+/* Like awaited_find(), but it returns false below FEATURE_LEVEL_AWAITED. It also initializes
+ * @ret_group as a stand-in for the awaited group, as group_init_unjoined() does. The stand-in's
+ * name points into @ret. */
 bool awaited_group(const struct broker *b,
                    const struct shard *s,
                    struct partition *p,

@@ -374,7 +374,7 @@ static void on_window_logged(struct group_ask *ask, int error, _unused_ const ui
         c->window_usec = error < 0 ? usec_add(io_now(c->broker->io), AGAIN_USEC) : 0;
 }
 
-/* An idle shard logs at most one entry in this time to free ids. */
+/* An idle shard logs at most one entry in this interval to free expired SQS de-duplication ids. */
 #define QUEUE_ID_LINGER_MS 1000
 
 /* Logs limits.dedup_ids and limits.dedup_age, so that all replicas adopt them at the same entry. A leader

@@ -65,7 +65,9 @@ struct dead_letters {
         uint64_t partition_id;
         char group[TOPIC_NAME_MAX + 1]; /* whose envelopes are opened */
         struct batch_view view;
-        struct batch_iterator records, first_record; /* the latter only borrows */
+        /* A shallow copy of the iterator at the start of the batch is kept in first_record, for
+         * rewind_batch(). */
+        struct batch_iterator records, first_record;
         bool is_unpacked;
         uint64_t next_offset; /* records before it are gone by */
         struct io_timer retry, linger;
@@ -118,7 +120,8 @@ static void on_linger(struct io_timer *, void *userdata) {
                 forget_batch(d);
 }
 
-/* I3. Returns whether the batch is kept although no message is dying. */
+/* I3. Returns whether to keep the decompressed batch although no message is waiting to be
+ * dead-lettered. If so, it starts the timer that frees the batch. */
 static bool lingers(struct dead_letters *d) {
         struct io *io = d->broker->io;
 
@@ -421,7 +424,9 @@ static int make_letter(struct dead_letters *d, const struct group *g, struct sli
 
 /* ---- Reading ---- */
 
-/* Workers finish out of order. Only a round's first message goes back, which limits the work of one event. */
+/* Restarts the iteration over the batch if it has passed the wanted message, which happens because
+ * workers finish out of order. It does so only for the first message of a round, to limit the work
+ * of one event. */
 static void rewind_batch(struct dead_letters *d) {
         if (d->is_unpacked && d->n_letters == 0 && d->offset < d->next_offset &&
             d->offset >= (uint64_t) d->view.base_offset) {

@@ -21,7 +21,8 @@ bool pauses_cover_awaited(const struct state *metadata, const struct awaiting *a
                              : marks_cover(metadata, a->name, a->place->topic);
 }
 
-/* I3. It looks for the awaited group only in this node's replicas. */
+/* I3. Whether the partition's awaited group is paused and exists on no partition of the topic. Only
+ * this node's replicas are searched for the group. */
 static bool queue_is_paused(const struct broker *b, const struct shard *s, uint64_t partition_id) {
         struct awaiting a;
 

@@ -64,7 +64,8 @@ static bool commits_offsets(const struct broker *b, const struct topic *t, const
         return g && ordered_is_subscribed(g, t->name);
 }
 
-/* Gives the declared group the roles that the topic's configs name. @g is NULL if it is being reserved. */
+/* Logs the roles that the topic's configs give to the declared group @name. @g is NULL if that
+ * group is just being reserved. Returns whether it has written an operation. */
 static bool log_roles(struct shard *s,
                       const struct topic_partition *tp,
                       const char *name,

@@ -37,7 +37,9 @@ const char *redrive_set_owner(const struct broker *b,
         if (!queue_config_string(d->configs, QUEUE_DEAD_TARGET, target, sizeof(target)))
                 return NULL;
 
-        /* A subject can have spaces, so only its sign is kept: see admitted_anonymous(). */
+        /* The name of an anonymous client can be a certificate's subject, which may contain spaces.
+         * Only the "=" that marks a subject is stored, because admitted_anonymous() needs no
+         * more. */
         length = (size_t) snprintf(line,
                                    sizeof(line),
                                    QUEUE_DEAD_OWNER "=%c:%.128s",
