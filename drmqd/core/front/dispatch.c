@@ -59,7 +59,8 @@ static void serve_stopping(struct request *r, const struct request_type *t) {
                 t->client(r);
 }
 
-/* Background work that such a request causes can wait for the next survey: see survey_is_due(). */
+/* Whether a request of this type only moves messages. The background work that it causes can wait
+ * for the next survey: see survey_is_due(). */
 static bool moves_messages(uint16_t type) {
         return type == FRAME_PRODUCE || type == FRAME_PRODUCE_ONCE || type == FRAME_FETCH ||
                type == FRAME_GROUP_FETCH || type == FRAME_GROUP_RECEIVE ||
@@ -72,7 +73,8 @@ static void conn_dispatch(struct request *r) {
 
         if (!moves_messages(r->type))
                 r->broker->is_routine = false;
-        /* The cluster that this node is about to create or join may be open. */
+        /* While the node starts, tell a remote anonymous client to retry instead of denying it,
+         * because the cluster that the node is about to create or join may admit such clients. */
         if (is_known && r->conn && r->broker->stage == BROKER_STARTING && r->type != FRAME_LOGIN &&
             conn_is_stranger(r->conn)) {
                 reject_starting(r);

@@ -501,7 +501,8 @@ static void start(struct request *r, const Drmq__Proto__LoginRequest *q) {
         c->has_remote_caller = q->is_remote;
         if (q->is_remote)
                 auth_note_open_gateway(r->broker);
-        /* With its own login, a gateway does not say for whom it acts. */
+        /* A gateway that logs in as itself does not name its caller, so the caller's address is
+         * "unknown". */
         if (c->takes_hints || streq(q->client_name, "drmq-gateway"))
                 (void) snprintf(c->forwarded,
                                 sizeof(c->forwarded),

@@ -118,7 +118,8 @@ static void need_partition(struct check *k, unsigned right, uint64_t id) {
                 return;
 
         rights = grants_rights(&k->grants, RESOURCE_TOPIC, tp->topic->name);
-        /* The rights on a companion also depend on which topics exist. */
+        /* The rights on a companion are not cached, because they also depend on which topics
+         * exist. */
         if (slot && !companion_origin(tp->topic->name))
                 slot->rights = rights;
         if (!(rights & right)) {
@@ -355,7 +356,8 @@ void check_replicas_change(struct check *k, const void *message) {
                 need(k, RIGHT_ALTER, RESOURCE_TOPIC, q->topic[i]);
 }
 
-/* A node without a replica cannot tell, and says yes. */
+/* Whether @t may hold dead letters that have not been redriven. If this node has no replica of a
+ * partition, it cannot tell, and returns true. */
 static bool may_have_letters(const struct broker *b, const struct topic *t) {
         for (uint32_t i = 0; i < t->n_partitions; i++) {
                 const uint64_t id = t->partitions[i]->id;
@@ -370,7 +372,9 @@ static bool may_have_letters(const struct broker *b, const struct topic *t) {
         return false;
 }
 
-/* The client counts the letters that it can see. Those of an earlier topic of that name are no obstacle. */
+/* Denies the deletion of @topic if it may have dead letters that the client may not see, because
+ * the client can count only the visible ones. Letters that are left from an earlier topic of that
+ * name do not prevent the deletion. */
 static void need_visible_letters(struct check *k, const char *topic) {
         char group[TOPIC_NAME_MAX + 1];
 
@@ -620,7 +624,8 @@ void check_result_get(struct check *k, const void *message) {
 void check_result_wait(struct check *k, const void *message) {
         const Drmq__Proto__ResultWaitRequest *q = message;
 
-        /* The handler rejects a longer list. */
+        /* Partitions beyond RESULT_WAIT_JOBS_MAX need no check, because the handler rejects a
+         * longer list. */
         for (size_t i = 0; i < MIN(q->n_partition_id, (size_t) RESULT_WAIT_JOBS_MAX); i++)
                 if (i == 0 || q->partition_id[i] != q->partition_id[i - 1])
                         need_results(k, q->partition_id[i], q->group);

@@ -255,7 +255,9 @@ static bool is_about_layout(const struct request *r) {
                r->type == FRAME_WATCH || (r->type == FRAME_METADATA && r->frame.header.size == 0);
 }
 
-/* A stranger waits too, because the cluster may have been opened without this node's knowledge. */
+/* Whether @r must wait until this node's replica of shard 0 is up to date. A client that would be
+ * denied for being remote (conn_is_stranger()) waits even with a request about the layout, because
+ * auth.anonymous may have been set without this node's knowledge. */
 static bool must_wait(const struct request *r) {
         return permit_must_wait(r->conn) &&
                (auth_is_in_use(r->broker) || !is_about_layout(r) || conn_is_stranger(r->conn));

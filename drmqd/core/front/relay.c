@@ -69,7 +69,7 @@ static bool is_silent(const struct relay *x) {
                        DRMQ__PROTO__ACKS__ACKS_NONE;
 }
 
-/* Lets a client find out about a split. */
+/* Notifies the client of a split, at most once in NOTICE_INTERVAL_USEC. */
 static void notify(struct conn *c) {
         struct relay_client *client = c->front;
 

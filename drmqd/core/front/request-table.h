@@ -7,8 +7,8 @@
 
 struct check;
 
-/* When a client's request is served, apart from BROKER_SERVING. The first two also apply while
- * broker_awaits_floor(). */
+/* The stages other than BROKER_SERVING in which a client's request is served. A request with
+ * SERVED_STARTING or SERVED_STOPPING is also served while broker_awaits_floor(). */
 enum {
         /* Before the cluster is bootstrapped. */
         SERVED_STARTING = 1u << 0,

@@ -64,7 +64,9 @@ void handle_trial(struct request *r) {
         else if (t || !request_await_lead(r, handle_trial)) {
                 if (q->ends)
                         trial_end(b, t);
-                else if (!t) /* the copy would never get labels that are not logged yet */
+                else if (!t)
+                        /* A trial waits until the racks and roles of all nodes are logged, because
+                         * its copy of the metadata would not receive them later. */
                         k = decide_labels_are_current(b) ? trial_new(r->conn, q->id) : -EBUSY;
                 if (k == -EBUSY)
                         request_fail(
