@@ -15,7 +15,8 @@
 
 /* How long a node that has started waits to hear of a leader before it trusts its own replica. */
 #define LEADER_WAIT_USEC (5 * USEC_PER_SEC)
-/* A gateway that listens on the network logs in for a remote caller several times in this interval. */
+/* How long a gateway counts as reachable from other machines after a login for a remote caller. A
+ * gateway that listens on the network repeats such a login several times in this interval. */
 #define OPEN_GATEWAY_USEC USEC_PER_MINUTE
 
 static_assert(sizeof(struct scram_verifier) == ACCESS_VERIFIER_BYTES, "the state stores it");
@@ -183,7 +184,8 @@ enum anonymous_access auth_anonymous(const struct broker *b) {
         if (c->n_setting_changes == b->n_setting_changes && b->stage != BROKER_STARTING)
                 return b->auth->anonymous;
         s = cluster_setting(c, ANONYMOUS_KEY);
-        /* The exception is the default, or a request that has waited for this entry would be denied. */
+        /* As an exception, a stored "admin" overrides the node's default at once. Otherwise, a
+         * request that has waited for that setting to be applied would still be denied. */
         if (s && streq(s->value, "admin") && has_default_anonymous(b))
                 return ANONYMOUS_ADMIN;
         if (!s || streq(s->value, "admin"))

@@ -96,7 +96,7 @@ bool auth_is_open(const struct broker *b);
 void auth_note_open_gateway(struct broker *b);
 /* Whether auth.anonymous is unset on a node that other machines can reach. */
 bool auth_rejects_remote(const struct broker *b);
-/* Follows the denial of a client for which conn_is_stranger() is true. */
+/* The advice that is added to the error for a client for which conn_is_stranger() is true. */
 #define OPEN_ADVICE                                                                                \
         "While auth.anonymous is unset, only local clients need no login. To let everybody in, "   \
         "run on the node: drmqctl config set auth.anonymous admin"

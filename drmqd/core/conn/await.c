@@ -68,7 +68,8 @@ static void await_resume(struct turn_waiter *w) {
         mem_free(a);
 }
 
-/* One barrier can end the waits of all requests that a client has pipelined. */
+/* Resumes the request if this was its last wait. That counts toward the connection's turn (turn.h),
+ * because one barrier can end the waits of all requests that a client has pipelined. */
 static void await_end(struct await *a) {
         struct conn *c = a->request->conn;
 

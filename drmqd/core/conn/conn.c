@@ -177,7 +177,8 @@ static bool conn_charge(struct conn *c) {
         return false;
 }
 
-/* Whether the connection may work on its input now. Only a whole frame counts as a request of its turn. */
+/* Whether the connection may process its input now. Only a complete frame counts as a request
+ * toward the limit of its turn (turn.h). */
 static bool conn_has_turn(struct conn *c) {
         size_t n;
 
@@ -305,7 +306,8 @@ static void conn_read(struct conn *c) {
                         break;
         }
 
-        /* If no part of a frame is left, conn_rest() cancels the timer. */
+        /* Watch the progress only if part of a frame is left in the buffer. Otherwise, conn_rest()
+         * cancels the timer. */
         if (n_read > 0 && !c->is_closing && c->is_greeted && c->in.end > c->in.begin)
                 conn_watch_progress(c);
 }
@@ -378,7 +380,8 @@ static void conn_on_stream(struct io_stream *s, unsigned events, void *userdata)
 
         assert(s == c->stream);
 
-        c->broker->is_routine = c->is_greeted; /* until request_dispatch() knows better */
+        /* request_dispatch() clears this for a request that does not move messages. */
+        c->broker->is_routine = c->is_greeted;
         if (events & IO_STREAM_WRITABLE)
                 c->is_blocked = false;
         if (events & IO_STREAM_READABLE)

@@ -101,8 +101,8 @@ struct conn {
         struct list candidate; /* broker.candidates */
         struct list fetches;   /* fetches whose turn has not come (fetch.c) */
         bool is_fetching;      /* one of this connection's fetches is being read */
-        usec_t responded_usec; /* to its last fetch */
-        size_t response_bytes; /* the limit for its next one (fetch-size.h) */
+        usec_t responded_usec; /* when its last fetch got a response */
+        size_t response_bytes; /* limits its next fetch response (fetch-size.h) */
         uint64_t unread_partition_id; /* the node cut the last fetch short before it; 0: none */
         struct list requests;
         size_t n_requests;

@@ -12,7 +12,8 @@ const char *forger_find(const struct broker *b,
                         const char *steps,
                         bool (*lacks_right)(const struct grants *g, void *userdata),
                         void *userdata);
-/* Logs a user because of whom the steps of an older release may be held. Call it before the feature level is raised. */
+/* Warns if steps that an older release has stored may be held, and names a user who could have
+ * forged them. Call it before the feature level is raised. */
 void forger_warn(struct broker *b);
 
 /* Returns the first topic of steps, or the next one after @t. */

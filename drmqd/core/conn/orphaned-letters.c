@@ -11,7 +11,9 @@ static int name_compare(const void *a, const void *b) {
         return strcmp(*(const char *const *) a, *(const char *const *) b);
 }
 
-/* The letters of the topic's companions count too, since a later topic gets companions of the same names. */
+/* Whether the dead-letter topic @name survives a deletion of its origin. That includes an indirect
+ * origin, through a companion, because a later topic of the same name gets companions of the same
+ * names. */
 static bool is_left_behind(const char *name, const char **deleted, size_t n) {
         for (const char *at = name; at; at = companion_origin(at))
                 if (bsearch(&at, deleted, n, sizeof(*deleted), name_compare))

@@ -343,7 +343,8 @@ bool conn_is_loopback(const struct conn *c) {
 }
 
 static bool is_remote(const struct conn *c) {
-        /* A gateway says where only its anonymous callers are. */
+        /* A gateway reports whether a caller is remote only if that caller is anonymous. Its other
+         * callers therefore count as remote. */
         if (c->has_remote_caller || (c->takes_hints && c->principal.kind != PRINCIPAL_ANONYMOUS))
                 return true;
         return !conn_is_loopback(c) && (c->stream->remote[0] || c->broker->auth->is_reachable);
@@ -354,7 +355,8 @@ enum anonymous_access admitted_anonymous(const struct broker *b, const char *nam
 
         if (anonymous != ANONYMOUS_UNSET)
                 return anonymous;
-        /* Only its ACLs have admitted a client with such a name: see name_after_subject(). */
+        /* A name with "=" is the subject of a certificate (see name_after_subject()). Such a client
+         * was admitted only by its ACLs, so it gets no anonymous rights. */
         return strchr(name, '=') ? ANONYMOUS_NONE : ANONYMOUS_ADMIN;
 }
 
@@ -492,8 +494,9 @@ static struct grants compute_grants(struct conn *c) {
         return g;
 }
 
-/* A trial runs on a copy of the metadata. The identity of a transport is final only when its first bytes have
- * arrived, and a guest has no transport of its own. */
+/* Whether the connection's grants may be cached. During a trial they may not, because it runs on a
+ * copy of the metadata. A client's identity is not final until its first bytes have arrived and set
+ * c->protocol. A guest is excluded because it has no socket of its own. */
 static bool may_keep_grants(const struct conn *c) {
         return !c->broker->trial && c->broker->stage != BROKER_STARTING && c->protocol &&
                !c->protocol->is_guest;
@@ -517,7 +520,8 @@ static bool may_keep_grants(const struct conn *c) {
 }
 
 #ifdef DRMQ_PLANTED_BUGS
-/* The simulator finds an input of the grants that has changed without a new version. */
+/* Asserts that the cached grants are still correct. With this, the simulator detects code that
+ * changes one of their inputs without raising broker.rights_version. */
 static void verify_grants(struct conn *c) {
         const struct grants *kept = &c->kept_grants.grants, g = compute_grants(c);
 
@@ -634,7 +638,8 @@ bool grants_cluster_right(const struct grants *g, enum access_role role, unsigne
                !(acl_rights(g, ACL_DENY, ACL_CLUSTER, ACL_CLUSTER_NAME) & right);
 }
 
-/* I4. A deny on a group also covers its steps. */
+/* I4. Returns the rights that ACLs deny on @name or on any of its origins. A deny on a group also
+ * covers the group's steps. */
 unsigned grants_denied(const struct grants *g, enum acl_resource type, const char *name) {
         char group[TOPIC_NAME_MAX + 1];
         unsigned denied = 0;
@@ -671,7 +676,9 @@ struct companion_filter {
         const char *name;
 };
 
-/* I4. Only a pattern for all topics matches the empty name, which stands for an origin that is gone (I5). */
+/* I4. Whether @pattern may give rights on the companion topic in @filter. If the companion's origin
+ * is gone (I5), the empty name is used in its place, which only a pattern for all topics
+ * matches. */
 static bool reaches_companion(const struct pattern_filter *filter, const char *pattern) {
         const struct companion_filter *f =
                 CONTAINER_OF(filter, const struct companion_filter, filter);

@@ -41,7 +41,7 @@ enum principal_kind {
 struct principal {
         enum principal_kind kind;
         bool has_logged_in; /* the transport's identity no longer counts */
-        bool has_grants;    /* conn.kept_grants belongs to this identity */
+        bool has_grants;    /* conn.kept_grants were computed for this identity */
         const char *method; /* "none", "socket", "certificate", "ticket" or a login mechanism */
         char name[USER_NAME_MAX + 1];    /* "anonymous", a user, "uid:NUMBER" or "metrics-token" */
         uint64_t user_id, n_revocations; /* PRINCIPAL_USER: as they were at the login */
@@ -69,7 +69,8 @@ struct grants {
         unsigned role_rights;    /* @rights before deny ACLs, any of which makes @rights 0 */
         const struct acls *acls; /* NULL: none apply */
         struct acl_client client;
-        const struct state *metadata; /* NULL: it is an administrator, or is not admitted */
+        /* NULL if the client is an administrator or is not admitted. */
+        const struct state *metadata;
 };
 
 /* I1. The grants of a connection, and what they were computed from. */
@@ -125,8 +126,8 @@ bool conn_is_loopback(const struct conn *c);
 enum anonymous_access conn_anonymous(const struct conn *c);
 /* Whether the client is anonymous, and is not admitted because it is remote while auth.anonymous is unset. */
 bool conn_is_stranger(struct conn *c);
-/* The value of auth.anonymous for an anonymous client called @name that a node has admitted, earlier or elsewhere.
- * It is never ANONYMOUS_UNSET. */
+/* Like conn_anonymous(), for an anonymous client called @name that was admitted earlier or by
+ * another node. It never returns ANONYMOUS_UNSET. */
 enum anonymous_access admitted_anonymous(const struct broker *b, const char *name);
 /* Returns tls.ca_file's content for a client of the Unix socket, and otherwise "". @c may be NULL. */
 const char *conn_tls_ca(const struct conn *c);

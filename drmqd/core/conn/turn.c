@@ -44,7 +44,8 @@ bool turn_admits(struct conn *c) {
                 t->n_requests = 0;
         }
 
-        /* I1. Most events bring one request, which need not read the clock. */
+        /* I1. The turn's time is measured from its second request. Most events bring only one, and
+         * so do not have to read the clock. */
         if (++t->n_requests == 2)
                 t->begun_usec = io_now(io);
         else if (t->n_requests > 2)
@@ -53,7 +54,8 @@ bool turn_admits(struct conn *c) {
             (t->n_requests <= CONN_TURN_REQUESTS && io_now(io) - t->begun_usec < CONN_TURN_USEC))
                 return true;
 
-        /* Without memory for the timer, the turn continues. */
+        /* If there is no memory for the timer, the turn continues, because nothing would resume
+         * it. */
         t->is_yielding = io_timer_set(io, &t->timer, 0) >= 0;
         return !t->is_yielding;
 }
