@@ -195,7 +195,9 @@ static void next_page(struct tiering *t, int r) {
                 memcpy(t->swept_key,
                        t->page.objects[t->page.n_objects - 1].key,
                        sizeof(t->swept_key));
-                /* A large bucket takes long to list, and only uploads and evictions make room for new messages. */
+                /* If disk space is short, interrupt the sweep so that uploads and evictions can
+                 * run. Only they make room for new messages, and listing a large bucket takes a
+                 * long time. */
                 notes->is_sweep_interrupted =
                         !notes->is_flushing && tiering_space(t) != SPACE_AMPLE;
         }

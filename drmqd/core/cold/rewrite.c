@@ -61,8 +61,9 @@ static bool begins_object(const struct piece *pieces, size_t i) {
                (pieces[i].run != pieces[i - 1].run || pieces[i].group != pieces[i - 1].group);
 }
 
-/* Sorts the pieces by group, unless that would take more objects than one operation can list. A merge exists to reduce
- * the catalog, so it separates only what it must. Return: 0; -ENOMEM. */
+/* Sorts the pieces by group, unless that would create more objects than one operation can list. A
+ * merge separates only the topics that must not share an object, because its purpose is to shrink
+ * the catalog. Return: 0; -ENOMEM. */
 static int separate_pieces(
         struct tiering *t, struct piece *pieces, size_t n, uint64_t n_bytes, bool is_merge) {
         const struct grouping_hints *hints = cleaner_grouping(t->shard->cleaner);

@@ -258,7 +258,7 @@ static uint64_t bound_pass(const struct tiering *t, const struct backlog *b) {
                                           : store->last_index;
 }
 
-/* The size of the range in the packs that this pass takes. */
+/* Estimates how many bytes of the range @g are in the packs that the current pass uploads. */
 static uint64_t pass_bytes_of(const struct tiering *t, const struct copy_range *g) {
         const struct store *store = shard_log_store(t->shard->log);
         uint64_t n_bytes = 0;
