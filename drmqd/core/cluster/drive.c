@@ -834,7 +834,8 @@ void drive_pending_work(const struct broker *b, const struct shard *s, struct pe
         if (!leads(s) || (!is_changing(s) && has_wanted_voters(b->drive, s)))
                 return;
         w->amount++;
-        /* A learner that has caught up follows the log, which brings the move no further. */
+        /* Only learners that are still catching up count as progress. One that has caught up
+         * advances with every new entry, although the move gets no further. */
         for (unsigned i = 0; i < raft_n_members(s->raft); i++) {
                 struct raft_member_status m;
                 struct plan_status status;

@@ -14,9 +14,9 @@ struct floor {
         struct waiter waiter;
         struct io_timer retry; /* set while it proposes, and after a failure */
         bool is_proposing;
-        bool has_failed;  /* or the entry waits for disk space */
-        bool has_waiting; /* a shard was refused or barred */
-        bool has_news;    /* for such a shard */
+        bool has_failed;  /* the proposal has failed, or waits for disk space */
+        bool has_waiting; /* a shard is kept from writing or campaigning */
+        bool has_news;    /* such a shard should call floor_admits() again */
 };
 
 static void retry_later(struct floor *f) {
@@ -85,7 +85,7 @@ bool floor_is_imminent(const struct floor *f) {
                !f->has_failed;
 }
 
-/* F5 */
+/* F5. If @bars, keeps this node from campaigning in the data shards that have other replicas. */
 static void bar_elections(struct floor *f, bool bars) {
         const struct broker *b = f->broker;
 

@@ -20,7 +20,8 @@ struct floor;
 int floor_new(struct broker *b, struct floor **ret);
 /* Call it after the shards are freed. */
 struct floor *floor_free(struct floor *f);
-/* Whether the leader @s may become writable. If not, floor_settle() makes it ask again. */
+/* Whether the leader @s may become writable. If not, floor_settle() resumes the shard later, which
+ * then calls this again. */
 bool floor_admits(struct floor *f, struct shard *s);
 /* Whether this node is about to log the floor without the help of another one. */
 bool floor_is_imminent(const struct floor *f);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Who leads a shard hands it over because somebody asks for it, and answers when it is done. That it
- * is to stay so is a preference, which shard 0's leader decides (decide-shards.c). */
+/* Transfers the leadership of a shard on request, and responds when the transfer is complete.
+ * Keeping the new leader is a separate preference, which the leader of shard 0 stores
+ * (decide-shards.c). */
 #include <inttypes.h>
 
 #include "base/alloc.h"

@@ -391,8 +391,9 @@ bool users_plan_first_admin(const struct broker *b, struct byte_writer *w) {
         return true;
 }
 
-/* Without the setting, local anonymous clients are administrators. That restores the cluster's original state only
- * if it was created open, which a node knows only if it has the bootstrap entries. */
+/* Whether auth.anonymous may be unset. That makes local anonymous clients administrators, so it is
+ * allowed only if the cluster was created with such access. A node without the bootstrap record
+ * cannot tell, and allows it only if the setting is "admin" or is already unset. */
 static bool may_unset_anonymous(const struct broker *b) {
         const struct state *state = broker_metadata_state(b);
         const struct cluster_setting *s = cluster_setting(&state->cluster, ANONYMOUS_KEY);
