@@ -45,7 +45,7 @@ struct backup {
         enum phase phase;
         usec_t begun_usec, pause_usec;
         usec_t held_usec;      /* when the hold began */
-        usec_t hold_usec;      /* its limit */
+        usec_t hold_usec;      /* the maximum duration of the hold */
         struct io_timer timer; /* always set, so that moving it cannot fail */
         enum drmq_error error; /* the first one */
         char text[400];

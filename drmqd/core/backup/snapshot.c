@@ -19,8 +19,9 @@
  *  I7  While shards are being closed, the transactions that this node coordinates do not end, unless that
  *      takes long. Those of other nodes can be split, which a restore detects (offline/transactions.h).
  *      A part of a backup of the cluster relies on that backup's pause instead (backup.h).
- *  I8  For a part, no segment is closed, and I1 and I5 apply only to the entries so far: an open segment is
- *      linked as it is, and its later entries are not part of the snapshot.
+ *  I8  A snapshot that is part of a backup of the cluster closes no segment. An open segment is
+ *      linked as it is. I1 and I5 apply only to the entries that it has at that time, and its later
+ *      entries are not part of the snapshot.
  */
 #include "drmqd/core/backup/snapshot.h"
 

@@ -60,9 +60,11 @@ struct snapshot *snapshot_find(struct snapshots *s, const char *name);
 /* Cancels what reads are under way. */
 void snapshot_reads_free_all(struct snapshots *s);
 
-/* A node's part of a backup of the cluster. The first two end @r, a FRAME_BACKUP_STEP: when the logs of @shards, which
- * ascend, are taken, and when the snapshot is complete. Their leaders are not appending, and
- * @handler may be called to repeat the request after the replicas have caught up. */
+/* These create a node's part of a backup of the cluster. @r is a FRAME_BACKUP_STEP.
+ * snapshot_part_take() responds to it when the logs of @shards have been captured, and
+ * snapshot_part_await() when the snapshot is complete. @shards must be in ascending order, and
+ * their leaders must not be appending. @handler may be called to repeat the request after the
+ * replicas have caught up. */
 void snapshot_part_take(struct request *r,
                         const char *name,
                         const uint64_t *shards,
