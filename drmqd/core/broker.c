@@ -85,7 +85,8 @@
 
 /* With no more shards than this, a survey costs less than the timer that would defer it. */
 #define SURVEY_SHARDS_FEW 4u
-/* A routine event is surveyed within this time. Usually the commit that it leads to comes first. */
+/* The longest time for which a routine event (broker.is_routine) defers its survey. Usually the
+ * commit that the event leads to causes a survey earlier. */
 #define SURVEY_DELAY_USEC (20 * USEC_PER_MSEC)
 /* Answers that a client does not take at a stop are given up after this. */
 #define GOODBYE_USEC (2 * USEC_PER_SEC)
@@ -348,9 +349,11 @@ static bool broker_resume_conns(struct broker *b) {
         return has_resumed;
 }
 
-/* A survey checks every shard for background work and for changes to report. It is due at once if the metadata or
- * the role of a replica has changed. Otherwise, the sends of a group commit share the survey of that commit. With
- * many shards, all other events of one turn of the loop share a survey too. */
+/* A survey checks every shard for background work and for changes to report. Returns whether the
+ * current event needs one, which it does if the metadata or the role of a replica has changed.
+ * Otherwise, a routine event only sets a timer, so that all sends of a group commit share the
+ * survey that follows the commit. If the node has many shards, the other events of one iteration of
+ * the event loop share a survey too. */
 static bool survey_is_due(struct broker *b, bool is_routine) {
         const struct heap_node *timer = &b->survey_timer.node;
 
@@ -467,7 +470,8 @@ static void on_shard_groups(void *userdata, struct shard *s) {
                 coordinator_on_applied(s->coordinator);
 }
 
-/* A start waits for the shards that need no other node. */
+/* Whether the node's start must wait for @s. It waits only for shards that can become ready without
+ * another node. */
 static bool delays_start(const struct broker *b, const struct shard *s) {
         return shard_is_alone(s) && !s->is_ready &&
                (!shard_is_established(s) || broker_has_floor(b) || floor_is_imminent(b->floor));
