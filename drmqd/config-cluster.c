@@ -62,7 +62,8 @@ int config_judge_setting(const char *key, const char *value, char **reterr_text)
         }
 
         config_init(&scratch);
-        /* A new value follows the rules for one that is typed, which are stricter than those for a stored one. */
+        /* Validate the new value as if it came from the command line, because the rules for a
+         * stored value are more lenient. */
         r = assign(&scratch, k, value, CONFIG_COMMAND_LINE, reterr_text);
         config_done(&scratch);
         return r == -ERANGE ? -EINVAL : r;

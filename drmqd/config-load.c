@@ -129,8 +129,10 @@ static int read_section(struct file_reader *f, const struct ini_line *line) {
                                 suggestion[0] ? suggestion : UNKNOWN_ADVICE);
 }
 
-/* Quotes and a trailing comment are dropped. A path stays as written, because a node may already have its data
- * there: see config_check_stray(). That does not apply to [cold], which no release has read in that way. */
+/* Assigns the value of @line to @k, without its quotes and its trailing comment. A path is assigned
+ * as written, because a node may already have its data under that exact name (see
+ * config_check_stray()). The paths of [cold] are stripped like other values, because no release has
+ * read them as written. */
 static int
 read_value(struct file_reader *f, const struct config_key *k, const struct ini_line *line) {
         _cleanup_(mem_freep) char *place = mem_asprintf("%s:%u", f->name, line->number);
@@ -403,8 +405,9 @@ static const struct config_key *environment_key(const char *variable, const char
         return NULL;
 }
 
-/* Rejects a variable that lacks the section of a key, and perhaps its "_FILE", as DRMQ_ADMIN_PASSWORD does. Short names
- * such as DRMQ_URL and DRMQ_CA belong to the clients. */
+/* Rejects a variable that is named after a key but omits the key's section, and perhaps its
+ * "_FILE", such as DRMQ_ADMIN_PASSWORD. Names of up to three letters, such as DRMQ_URL and DRMQ_CA,
+ * are ignored because they belong to the clients. */
 static int check_guessed_variable(const char *variable, struct config_notes *notes) {
         const char *guess = variable + strlen(ENVIRONMENT_PREFIX);
         const size_t n = strcspn(guess, "=");
@@ -440,8 +443,9 @@ static bool is_service_link(const char *variable) {
         return false;
 }
 
-/* A variable that looks like a key of ours: DRMQ_, a section, an underscore. Others are somebody
- * else's. It is an error only if it resembles a particular key. */
+/* Checks an environment variable that names no key. If it begins with DRMQ_, a section and an
+ * underscore, it is an error if it resembles a particular key, and a warning otherwise. If it has
+ * no known section, check_guessed_variable() decides. */
 static int check_foreign_variable(const char *variable, struct config_notes *notes) {
         _cleanup_(mem_freep) char *section = NULL, *key = NULL, *suggestion = NULL;
         const char *rest = variable + strlen(ENVIRONMENT_PREFIX);

@@ -10,7 +10,7 @@
 #include "base/text/ini.h"
 #include "base/text/text.h"
 
-/* The last stray text of a value. */
+/* The last piece of a value that was probably not meant to be part of it. */
 struct stray {
         size_t offset;
         char what[48]; /* empty if there is none */
@@ -59,7 +59,8 @@ static int
 check_key(const struct config *c, const struct config_key *k, struct config_notes *notes) {
         _cleanup_(mem_freep) char *value = config_format(c, k);
         const struct config_origin *origin = c->origins + (k - config_keys);
-        /* A cluster-wide path may exist on other nodes, and must not make a reload fail. */
+        /* A cluster-wide path is not checked as a path, because it may exist only on other nodes,
+         * and its absence here must not make a reload fail. */
         const bool is_path = config_key_is_path(k) && origin->source != CONFIG_CLUSTER;
         const char *advice = ", which is part of the value. Type the value again without it";
         struct stray s = {};

@@ -508,7 +508,8 @@ static int check_url(const char *text, struct io_bucket_error *error) {
         return s3_url_parse(&config, &url, error);
 }
 
-/* Other brokers count milliseconds or hours, and a wrong guess can delete messages. */
+/* Whether @value is a nonzero duration without a unit. Such a value is rejected, because other
+ * brokers count in milliseconds or hours, and assuming the wrong unit can delete messages. */
 static bool lacks_unit(const struct config_key *k, const char *value) {
         usec_t usec;
 
@@ -826,7 +827,8 @@ int config_assign(struct config *c,
                 return 0;
         }
 
-        /* A cluster may have stored a bare number, which means seconds. */
+        /* A cluster-wide setting needs no unit, because the cluster may already have stored a bare
+         * number, which means seconds. */
         if (source != CONFIG_CLUSTER && lacks_unit(k, value))
                 return -EINVAL;
 

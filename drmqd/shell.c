@@ -177,7 +177,8 @@ static void on_broker_event_done(void *userdata) {
         stream_hold_handshakes(s->loop, s->broker && broker_has_login_backlog(s->broker));
 }
 
-/* Such a node would acknowledge messages with one copy. */
+/* Fails the start if peers are configured, but the data directory belongs to a one-node cluster.
+ * The node would ignore those peers, and acknowledge messages that have only one copy. */
 static int check_peers(const struct shell *s) {
         const struct config *c = s->config;
         struct broker_summary summary;
@@ -233,7 +234,8 @@ static void on_broker_ready(void *userdata) {
         struct shell *s = userdata;
         struct broker_summary summary;
 
-        /* After a crash, the members are not known before the end of the log has been applied. */
+        /* Check again, because after a crash the members are not known until the end of the log has
+         * been applied. */
         if (check_peers(s) != EX_OK) {
                 io_loop_exit(s->loop, EX_CONFIG);
                 return;
