@@ -45,7 +45,9 @@ const sides = {
     const [host, port] = ADDRESS.split(":");
     const connection = { host, port: Number(port) };
     const queue = new Queue(QUEUE, { connection, defaultJobOptions: { removeOnComplete: true } });
-    const events = process.argv[2] === "result" ? new QueueEvents(QUEUE, { connection }) : undefined;
+    // By default, it misses a job that ends before its first read.
+    const lastEventId = `${Date.now()}-0`;
+    const events = process.argv[2] === "result" ? new QueueEvents(QUEUE, { connection, lastEventId }) : undefined;
     await events?.waitUntilReady();
     return {
       work: () => new Worker(QUEUE, handler, { connection, concurrency, autorun: false }).run(),
