@@ -313,6 +313,9 @@ static int recover_one(const struct view *v, struct io *io, struct recover *rec)
                    "from it",
                    arg_shard,
                    recover_identity(rec)->node_id);
+        log_warning("Lost offsets are assigned again. Restart the consumers of shard %" PRIu64
+                    ", or they may skip new messages",
+                    arg_shard);
         return EXIT_DONE;
 }
 

@@ -25,6 +25,8 @@
 #include "state/old-levels.h"
 
 #define ADDRESS_DEFAULT "127.0.0.1:9092"
+/* An entry takes no further group once it is this large. */
+#define REMOVALS_BYTES ((size_t) 256 << 10)
 
 struct recover {
         struct io *io;
@@ -483,6 +485,24 @@ static void write_restored(struct io *io, const struct cluster *c, struct byte_w
                 cluster_write_setting(w, RESTORED_KEY, time_ms);
 }
 
+/* A running member would continue from its own offset, and skip the new messages that get the lost
+ * offsets. A member that has to join again starts from the committed offset. */
+static int remove_members(struct io *io, const char *path, const struct state *metadata) {
+        struct map_node *n = map_first(&metadata->ordered.by_name);
+        int r = 0;
+
+        while (n && r >= 0) {
+                _cleanup_(byte_writer_done) struct byte_writer w = {};
+
+                for (; n && r >= 0 && w.size < REMOVALS_BYTES; n = map_next(n))
+                        r = ordered_write_removal(&w,
+                                                  CONTAINER_OF(n, struct ordered_group, by_name));
+                if (r >= 0)
+                        r = recover_append(io, path, /* number= */ 0, metadata->time_ms, &w);
+        }
+        return r;
+}
+
 /* @ret_review: NULL unless other nodes may have had a newer state of shard 0. */
 static int make_own(struct io *io,
                     const char *path,
@@ -493,7 +513,7 @@ static int make_own(struct io *io,
                     size_t n_shards,
                     enum review *ret_review) {
         _cleanup_(byte_writer_done) struct byte_writer cluster = {};
-        int r = 0;
+        int r = remove_members(io, path, metadata);
 
         if (ret_review)
                 *ret_review = review_write_stale(&cluster, metadata);

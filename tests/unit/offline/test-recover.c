@@ -12,6 +12,7 @@
 #include "log/segments/appender.h"
 #include "log/hardstate.h"
 #include "state/cluster/cluster.h"
+#include "state/state.h"
 #include "tests/lib/broker-fixture.h"
 #include "tests/lib/test.h"
 
@@ -143,6 +144,36 @@ TEST(it_becomes_a_cluster_of_its_own) {
         ASSERT_NE(memcmp(after.cluster_id, before.cluster_id, 16), 0);
         ASSERT_NE(memcmp(after.incarnation, before.incarnation, 16), 0);
         ASSERT_OK(io_stat(sim_disk_io(disk), DIR "/origin", &st));
+        assert_alone(disk, &after);
+}
+
+static size_t count_ordered_groups(struct sim_disk *disk) {
+        _cleanup_(state_freep) struct state *s = nullptr;
+
+        ASSERT_OK(recover_load_state(sim_disk_io(disk), DIR, 0, &s));
+        return s->ordered.by_name.n_nodes;
+}
+
+/* A member that stayed would skip the messages that get the lost offsets. */
+TEST(no_member_of_an_ordered_or_classic_group_is_kept) {
+        _cleanup_(byte_writer_done) struct byte_writer w = {}, classic = {};
+        const struct ordered_member member = { .name = (char *) "c", .session_ms = 10000 };
+        struct node_identity before, after;
+        struct sim_disk *disk = make_disk(1, &before);
+
+        ordered_write_join(&w, "ordered", "a", 10000, nullptr, 0);
+        ordered_write_join(&w, "ordered", "b", 10000, nullptr, 0);
+        byte_writer_string(&classic, "details");
+        byte_writer_uleb(&classic, 1); /* members */
+        ordered_write_member(&classic, &member);
+        byte_writer_uleb(&classic, 0); /* its partitions */
+        ordered_write_op(&w, ORDERED_OP_REPLACE, "classic", "", 5);
+        byte_writer_blob(&w, classic.data, classic.size);
+        ASSERT_OK(recover_append(sim_disk_io(disk), DIR, 0, 1000, &w));
+        ASSERT_EQ(count_ordered_groups(disk), 2);
+
+        ASSERT_OK(recover_it(disk, &after));
+        ASSERT_EQ(count_ordered_groups(disk), 0);
         assert_alone(disk, &after);
 }
 

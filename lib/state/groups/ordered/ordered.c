@@ -301,6 +301,24 @@ void ordered_write_member(struct byte_writer *w, const struct ordered_member *m)
         byte_writer_blob(w, m->details.data, m->details.size);
 }
 
+int ordered_write_removal(struct byte_writer *w, const struct ordered_group *g) {
+        if (ordered_is_classic(g)) {
+                _cleanup_(byte_writer_done) struct byte_writer body = {};
+
+                byte_writer_blob(&body, g->details.data, g->details.size);
+                byte_writer_uleb(&body, 0); /* members */
+                ordered_write_op(w, ORDERED_OP_REPLACE, g->name, "", g->generation);
+                byte_writer_blob(w, body.data, body.size);
+                return byte_writer_result(&body) ?: byte_writer_result(w);
+        }
+        MAP_FOREACH(&g->members, n) {
+                const struct ordered_member *m = CONTAINER_OF(n, struct ordered_member, by_name);
+
+                ordered_write_op(w, ORDERED_OP_LEAVE, g->name, m->name, g->generation);
+        }
+        return byte_writer_result(w);
+}
+
 static int apply_join(struct ordered_groups *gs, struct operation *op) {
         _cleanup_(member_freep) struct ordered_member *fresh = NULL;
         struct ordered_group *g;
