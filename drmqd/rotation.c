@@ -136,7 +136,7 @@ static bool load_ring(struct rotation *r, enum key_kind kind, bool is_first) {
                           problem);
                 return false;
         }
-        if (!is_first && !is_unfinished(ring) && !is_unfinished(&next)) { /* I3 */
+        if (!is_first && kind != KEY_CA && !is_unfinished(ring) && !is_unfinished(&next)) { /* I3 */
                 /* The file may have moved, so only the paths are taken. */
                 memcpy(ring->paths, next.paths, sizeof(ring->paths));
                 memcpy(next.paths, old.paths, sizeof(next.paths));
@@ -184,19 +184,20 @@ static int pass_keys(struct rotation *r, bool has_dropped_ca, bool is_in_event) 
 void rotation_refresh(struct rotation *r, bool is_in_event) {
         for (enum key_kind kind = 0; r->broker && kind < _KEY_KIND_MAX; kind++) {
                 struct key_ring *ring = r->rings + kind;
+                bool has_dropped_ca = false;
                 char *ca = NULL;
 
                 if (!load_ring(r, kind, /* is_first= */ false))
                         continue;
                 if (kind == KEY_CA && (ca = mem_strdup((char *) ring->keys[SLOT_CURRENT].bytes))) {
+                        has_dropped_ca = !certificate_list_contains(ca, r->certificates->local_ca);
                         mem_free(
                                 r->certificates
                                         ->local_ca); /* pass_keys() replaces the broker's pointer */
                         r->certificates->local_ca = ca;
                         (void) certificates_reload(r->certificates);
                 }
-                if (pass_keys(r, ca && !is_unfinished(ring), is_in_event) < 0 ||
-                    (kind == KEY_CA && !ca)) {
+                if (pass_keys(r, has_dropped_ca, is_in_event) < 0 || (kind == KEY_CA && !ca)) {
                         ring->problem = NO_MEMORY;
                         ring->stamp++; /* for another attempt */
                 }

@@ -12,7 +12,8 @@
  *
  *  I1  Every phase can be repeated. "drmqctl cluster rotate" starts one only when all nodes have finished the previous.
  *  I2  Keys never enter the log, and no node sends one to another. So a backup or a removed machine gets none.
- *  I3  A change of FILE alone takes effect only at a restart, because the other nodes would not accept it.
+ *  I3  For the secret and the token, a change of FILE alone takes effect only at a restart, because the other nodes
+ *      would not accept it. For the CA, FILE lists what this node trusts, so a change takes effect at once.
  */
 
 #include <limits.h>

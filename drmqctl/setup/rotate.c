@@ -146,7 +146,10 @@ static int run_phase(struct invocation *x, enum rotation_phase phase, size_t fir
         if (phase == ROTATION_ADD)
                 note_retired(x);
         for (struct member *m = x->members + first; m < x->members + end; m++) {
-                const char *sent = phase == ROTATION_ADD && !streq(target_of(m), id) ? key : "";
+                /* A CA file that starts with the new CA may still have the old one. Only a node
+                 * with an incoming CA removes that. */
+                const char *held = x->kind == KEY_CA ? m->state.incoming : target_of(m);
+                const char *sent = phase == ROTATION_ADD && !streq(held, id) ? key : "";
 
                 /* A node that signs no certificates does not get the CA's key. */
                 if (x->kind == KEY_CA && !m->state.has_issuer && strstr(sent, "PRIVATE KEY"))

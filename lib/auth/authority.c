@@ -242,6 +242,21 @@ const char *certificate_check(const char *chain, const char *key, const char *ca
         return error;
 }
 
+bool certificate_list_contains(const char *pem, const char *subset) {
+        STACK_OF(X509) *all = read_certificates(pem), *wanted = read_certificates(subset);
+        bool is_found = sk_X509_num(wanted) > 0;
+
+        for (int i = 0; is_found && i < sk_X509_num(wanted); i++) {
+                is_found = false;
+                for (int k = 0; !is_found && k < sk_X509_num(all); k++)
+                        is_found = X509_cmp(sk_X509_value(wanted, i), sk_X509_value(all, k)) == 0;
+        }
+        sk_X509_pop_free(all, X509_free);
+        sk_X509_pop_free(wanted, X509_free);
+        ERR_clear_error();
+        return is_found;
+}
+
 char *certificate_to_pem(X509 *certificate) {
         return to_pem(certificate, NULL, NULL);
 }

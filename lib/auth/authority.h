@@ -26,6 +26,8 @@ bool is_ip_address(const char *host);
 bool certificate_covers(const char *chain, const char *host);
 /* Returns NULL if clients that trust @ca accept @chain, and @key belongs to it or is NULL. Otherwise says why not. */
 const char *certificate_check(const char *chain, const char *key, const char *ca);
+/* Whether @pem has every certificate of @subset, in any order. False if @subset has none. */
+bool certificate_list_contains(const char *pem, const char *subset);
 char *certificate_to_pem(struct x509_st *certificate);
 char *certificate_first(const char *pem);
 /* The SHA-256 hash of the first certificate, in hexadecimal. */

@@ -263,7 +263,10 @@ post_numbers() {
         [ "$(ls 2/keys)" = cluster-secret ]
 }
 
-@test "the operator's own CA is replaced when the nodes have their new certificates" {
+certified_connections() { on 1 connections --json | jq -r 'select(.login == "certificate").address' | sort; }
+
+# Starts a node and a client with certificates of the CA in "first". Another CA is in "second".
+node_with_own_ca() {
         for ca in first second; do
                 mkdir $ca
                 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=$ca -keyout $ca/ca.key -out $ca/ca.pem
@@ -279,9 +282,27 @@ post_numbers() {
         restart 1
         certified=(drmqctl -b "tls://$(secure 1)" --ca "$keys/ca.pem" --cert first/node.pem --cert-key node.key)
         wait_until "${certified[@]}" topics list
+        wait_until eval '! certified_connections | grep .'
         client watcher "${certified[@]}" watch
-        wait_until eval 'on 1 connections | grep -q certificate'
+        wait_until eval 'certified_connections | grep . >connections'
+}
 
+@test "a node follows the CAs in tls.ca_file, and closes connections only if one is removed" {
+        node_with_own_ca
+        cat second/ca.pem >>$keys/ca.pem
+        drmqd --reload "$(<1/drmqd.pid)"
+        cp second/node.pem $keys/live/node.pem
+        drmqd --reload "$(<1/drmqd.pid)"
+        run -1 grep 'not trusted by tls.ca_file' 1/drmqd.log
+        certified_connections | comm -12 - connections | grep .
+
+        cp second/ca.pem $keys/ca.pem
+        drmqd --reload "$(<1/drmqd.pid)"
+        on 1 connections --json | jq -es 'all(.login != "certificate")'
+}
+
+@test "the operator's own CA is replaced when the nodes have their new certificates" {
+        node_with_own_ca
         fails 'your own CA' rotate 1 ca
         mkdir bad
         echo nothing >bad/ca.pem

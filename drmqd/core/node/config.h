@@ -65,7 +65,7 @@ struct broker_keys {
                 size_t n;
         } secrets[2], metrics_tokens[2];
         const char *local_ca; /* borrowed until the next change */
-        /* The CAs for these certificates have changed, so their connections must be verified again. */
+        /* A CA for these certificates was removed, so their connections must be verified again. */
         bool closes_certified_clients, closes_links;
 };
 
