@@ -2,6 +2,9 @@
 /*
  * The metrics of consumer groups (group-sums.h). Each node reports the partitions that it leads, so that the sum over
  * all nodes is the whole. A gauge is omitted if a shard without a quorum would make that sum too low.
+ *
+ * A gauge without labels is reported only if it stands for some group, because its 0 would read as "no backlog". A
+ * counter without labels is always reported, so that an alert sees its first increase.
  */
 #include "drmqd/core/report/report-groups.h"
 
@@ -189,7 +192,7 @@ static void report_offset_groups(struct exposition *e,
                           "Messages that a Kafka group, an ordered group or a standalone consumer "
                           "has not committed.");
         report_series(e, b, o, t, VALUE_LAG);
-        if (!o->has_lost)
+        if (!o->has_lost && t->others.has_rest)
                 exposition_number(e, NULL, 0, t->others.values[VALUE_LAG]);
         exposition_family(
                 e,
@@ -199,7 +202,8 @@ static void report_offset_groups(struct exposition *e,
         if (lacks_quorum(b, SHARD_METADATA)) /* members are state of shard 0 */
                 return;
         report_series(e, b, &(const struct outage){}, t, VALUE_MEMBERS);
-        exposition_number(e, NULL, 0, t->others.values[VALUE_MEMBERS]);
+        if (t->others.has_rest)
+                exposition_number(e, NULL, 0, t->others.values[VALUE_MEMBERS]);
 }
 
 void report_groups(struct exposition *e, const struct broker *b, const struct group_sums *sums) {
@@ -210,12 +214,14 @@ void report_groups(struct exposition *e, const struct broker *b, const struct gr
         for (enum group_value v = 0; v < _GROUP_VALUE_MAX; v++) {
                 const uint64_t leased = sums->leases.others.values[v];
                 const uint64_t committed = v >= VALUE_DUE ? sums->offsets.others.values[v] : 0;
+                const bool has_others = sums->leases.others.has_rest ||
+                                        (v >= VALUE_DUE && sums->offsets.others.has_rest);
 
                 exposition_family(e, families[v].name, families[v].type, families[v].help);
                 report_series(e, b, &o, &sums->leases, v);
                 if (v >= VALUE_DUE)
                         report_series(e, b, &o, &sums->offsets, v);
-                if (!o.has_lost || !streq(families[v].type, "gauge"))
+                if ((!o.has_lost && has_others) || !streq(families[v].type, "gauge"))
                         exposition_number(e,
                                           NULL,
                                           0,

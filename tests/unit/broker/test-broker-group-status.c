@@ -364,6 +364,30 @@ static Drmq__Proto__MetricsResponse *end_scrape(struct broker_client *c, uint64_
         return broker_reply_message(r, FRAME_METRICS);
 }
 
+TEST(gauges_have_no_series_without_labels_below_the_limit) {
+        Drmq__Proto__MetricsResponse *m;
+        struct broker_fixture f;
+        struct broker_client c;
+        uint64_t id;
+
+        begin(&f, &c, 9);
+        id = broker_client_topic(&c, "t", 1);
+        (void) broker_client_produce(&c, id, 3, 10);
+        (void) join(&c, "g", id, MEMBER, 1);
+        commit_many(&c, "reader", id, 1);
+
+        m = end_scrape(&c, begin_scrape(&c));
+        ASSERT_EQ(count(m->text, "\ndrmq_group_lag_messages{"), 1);
+        ASSERT_EQ(count(m->text, "\ndrmq_group_lag_messages "), 0);
+        ASSERT_EQ(count(m->text, "\ndrmq_group_due_messages "), 0);
+        ASSERT_EQ(count(m->text, "\ndrmq_offset_group_lag_messages{"), 1);
+        ASSERT_EQ(count(m->text, "\ndrmq_offset_group_lag_messages "), 0);
+        ASSERT_EQ(count(m->text, "\ndrmq_offset_group_members "), 0);
+        ASSERT_EQ(value_of(m->text, "drmq_group_dead_total"), 0);
+        message_free(m);
+        done(&f, &c);
+}
+
 static void await_slow_scrape(struct broker_fixture *f) {
         for (unsigned i = 0; i < 1000 && !f->broker->group_scrape; i++)
                 broker_fixture_run(f, 100);
