@@ -154,6 +154,14 @@ flood() { seq -f %01000.0f 3000 | drmq-send "$@"; }
         [ "$(all_of kept)" = m ]
 }
 
+@test "a delay that exceeds log.max_age is rejected, unless the topic has a policy" {
+        own_daemon --set log.max_age=1h
+        run_timeout drmq-send plain --delay 2h late
+        says "delay exceeds the topic's retention"
+        drmqctl topics create "$topic" --cleanup acked
+        drmq-send "$topic" --delay 2h late
+}
+
 @test "retention-bytes keeps the newest messages, also if it is set afterwards" {
         seq -f %01000.0f 2000 | drmq-send "$topic" --batch 8K
         drmqctl topics alter "$topic" --retention-bytes 200K

@@ -155,11 +155,7 @@ static uint64_t trusted_ms(const struct enforcer *e) {
 
 /* Returns the maximum age of the partition's messages; 0 if there is none. */
 static uint64_t retention_ms(const struct enforcer *e, const struct partition *p) {
-        const uint64_t ms = policy_is_set(&p->policy.policy)
-                                    ? p->policy.policy.values[POLICY_RETENTION_MS]
-                                    : e->max_age_usec / USEC_PER_MSEC;
-
-        return ms < RETENTION_FOREVER / 2 ? ms : 0;
+        return policy_retention_ms(&p->policy.policy, e->max_age_usec);
 }
 
 /* Returns when the expiry horizon should move; INT64_MAX if it need not. */

@@ -139,7 +139,8 @@ enum drmq_error policy_check_batch(struct request *r,
                                    uint64_t acked_id) {
         const struct produce_slice *row = (const struct produce_slice *) r->frame.table.data + i;
         const struct policy *policy = topic_policy_of(r->broker, le64_get(row->partition_id));
-        const uint64_t retention_ms = policy->values[POLICY_RETENTION_MS];
+        const uint64_t retention_ms =
+                policy_retention_ms(policy, r->broker->shard_config.retention.max_age_usec);
         const int64_t not_before_ms = (int64_t) le64_get(row->not_before_ms);
         struct record_rules rules = record_rules_of(policy, v);
 

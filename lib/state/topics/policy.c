@@ -28,6 +28,13 @@ bool policy_is_set(const struct policy *p) {
                p->values[POLICY_CLEANUP] != CLEANUP_DELETE || policy_is_tiered(p);
 }
 
+uint64_t policy_retention_ms(const struct policy *p, usec_t max_age_usec) {
+        const uint64_t log_ms = max_age_usec / USEC_PER_MSEC;
+        const uint64_t ms = policy_is_set(p) ? p->values[POLICY_RETENTION_MS] : log_ms;
+
+        return ms < RETENTION_FOREVER / 2 ? ms : 0;
+}
+
 bool policy_is_tiered(const struct policy *p) {
         return p->values[POLICY_LOCAL_RETENTION_MS] > 0 &&
                p->values[POLICY_CLEANUP] == CLEANUP_DELETE;

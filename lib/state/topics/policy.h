@@ -36,6 +36,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
+#include "base/time.h"
 #include "state/groups/positions/backlog.h"
 #include "state/topics/horizons.h"
 
@@ -175,6 +176,8 @@ struct policies {
 
 /* Whether this is a policy, which exempts the topic from log.max_bytes and log.max_age. */
 bool policy_is_set(const struct policy *p);
+/* Returns the maximum age of a topic's messages, or 0 for none. @max_age_usec: log.max_age. */
+uint64_t policy_retention_ms(const struct policy *p, usec_t max_age_usec);
 bool policy_is_tiered(const struct policy *p);
 /* Whether it has a setting from POLICY_FIRST_EXTENDED on. */
 bool policy_is_extended(const struct policy *p);

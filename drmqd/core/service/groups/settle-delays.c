@@ -41,10 +41,8 @@ static bool wait_init(struct wait *w,
         if (!w->place)
                 return false;
         policy = &w->place->topic->policy.policy;
-        retention_ms = policy_is_set(policy)
-                               ? policy->values[POLICY_RETENTION_MS]
-                               : b->shard_config.retention.max_age_usec / USEC_PER_MSEC;
-        if (retention_ms == 0 || retention_ms >= RETENTION_FOREVER / 2)
+        retention_ms = policy_retention_ms(policy, b->shard_config.retention.max_age_usec);
+        if (retention_ms == 0)
                 return false;
 
         w->retention_ms = (int64_t) retention_ms;
