@@ -152,6 +152,7 @@ struct partition {
         struct partition_transactions transactions;
         enum mirror_gate mirror_gate;
         struct source_times source_times;
+        struct due_note older_due, newer_due;
         struct step_source *steps; /* NULL unless the leader runs its messages as steps */
         uint64_t forgotten_job_ms; /* I5 of state/groups/jobs/job-ids.h */
 };

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "drmqd/core/service/trim.h"
 
+#include <inttypes.h>
+
 #include "base/alloc.h"
 #include "base/bug.h"
+#include "base/messages.h"
 #include "drmqd/core/node/hooks.h"
 #include "drmqd/core/node/route.h"
 #include "drmqd/core/service/groups/declared.h"
@@ -101,8 +104,53 @@ static enum phase read_at(struct trim *t,
 
 /* ---- By age ---- */
 
+static void warn_kept(const struct trim *t, const struct partition *p, uint64_t offset) {
+        const struct state *metadata = broker_metadata_state(t->broker);
+        const struct topic_partition *tp = state_topic_partition(metadata, p->id);
+
+        if (!tp)
+                return;
+        trace(t->broker->tracer,
+              LOG_WARNING,
+              DRMQ_MESSAGE_CONFIG_PROBLEM,
+              FIELDS(FIELD_TOPIC(tp->topic->name)),
+              "Retention by age stops at job %" PRIu32 ":%" PRIu64
+              " of topic %s, which is not due yet. Cancel or purge it to free the space",
+              tp->number,
+              offset,
+              tp->topic->name);
+}
+
+/* Like write_trim(), but stops at a delayed or snoozed message until that has been due for the
+ * retention, or for RETENTION_DOUBT_USEC if that is less. Returns false if some messages stay. */
+static bool write_aged(const struct trim *t,
+                       struct trim_task *task,
+                       const struct partition *p,
+                       uint64_t offset,
+                       uint64_t n_bytes,
+                       struct byte_writer *w) {
+        const struct state *state = t->shard->state;
+        const uint64_t grace_ms = MIN(task->age_ms, RETENTION_DOUBT_USEC / USEC_PER_MSEC);
+        const int64_t cutoff_ms = shard_age_cutoff_ms(t->shard, (int64_t) grace_ms);
+        const uint64_t waiting = delays_first_waiting(&state->groups, p, offset);
+        const uint64_t due = delays_first_due_since(state_partition(state, p->id), cutoff_ms);
+        const uint64_t kept = MIN(waiting, due);
+
+        if (waiting < offset && !task->notes->has_warned)
+                warn_kept(t, p, waiting);
+        task->notes->has_warned = waiting < offset;
+        if (kept >= offset)
+                return write_trim(w, p, offset, n_bytes);
+
+        if (kept > p->first_offset)
+                (void) write_trim(w, p, kept, /* n_bytes= */ 0);
+        task->retry_ms = task->now_ms + SEARCH_MS_MAX;
+        return false;
+}
+
 /* Retention must not depend on the bucket, so evicted messages go by whole extents. */
-static void trim_evicted(struct trim_task *task,
+static void trim_evicted(const struct trim *t,
+                         struct trim_task *task,
                          const struct partition *p,
                          int64_t cutoff_ms,
                          struct byte_writer *w) {
@@ -110,8 +158,8 @@ static void trim_evicted(struct trim_task *task,
                 cold_find(p, p->first_offset, PACK_KEY_APPEND_TIME, (uint64_t) cutoff_ms);
         const uint64_t offset = MIN(e ? e->first_offset : UINT64_MAX, p->cold.local_offset);
 
-        if (offset > p->first_offset)
-                (void) write_trim(w, p, offset, /* n_bytes= */ 0);
+        if (offset > p->first_offset && !write_aged(t, task, p, offset, /* n_bytes= */ 0, w))
+                return;
         if (e && offset < p->cold.local_offset)
                 task->notes->oldest_ms = e->last_time_ms;
 }
@@ -136,18 +184,19 @@ static enum phase phase_age(struct trim *t,
         int r;
 
         if (aged > p->first_offset)
-                (void) write_trim(w, p, aged, /* n_bytes= */ 0);
+                (void) write_aged(t, task, p, aged, /* n_bytes= */ 0, w);
         if (task->age_ms == 0 || notes->oldest_ms >= cutoff_ms || task->now_ms < notes->search_ms)
                 return PHASE_SIZE;
 
         notes->search_ms =
                 task->now_ms + MIN(MAX((int64_t) task->age_ms / 100, SEARCH_MS_MIN), SEARCH_MS_MAX);
         if (p->last_append_ms < cutoff_ms) {
-                (void) write_trim(w, p, p->next_offset, p->n_bytes);
-                return task->doubts_age ? PHASE_SIZE : PHASE_DONE;
+                const bool is_empty = write_aged(t, task, p, p->next_offset, p->n_bytes, w);
+
+                return is_empty && !task->doubts_age ? PHASE_DONE : PHASE_SIZE;
         }
         if (p->cold.local_offset > p->first_offset) {
-                trim_evicted(task, p, cutoff_ms, w);
+                trim_evicted(t, task, p, cutoff_ms, w);
                 return PHASE_SIZE;
         }
         t->read = log_read_free(t->read);
@@ -193,7 +242,7 @@ static enum phase phase_age_verified(struct trim *t,
                 return PHASE_SIZE; /* it is being repaired */
 
         if (t->found_offset <= p->first_offset ||
-            write_trim(w, p, t->found_offset, /* n_bytes= */ 0))
+            write_aged(t, task, p, t->found_offset, /* n_bytes= */ 0, w))
                 task->notes->oldest_ms = t->found_ms;
         return PHASE_SIZE;
 }

@@ -19,6 +19,7 @@ struct trim_notes {
         int64_t search_ms;    /* the earliest time for the next search by age */
         uint64_t scan_offset; /* the search for acknowledged ranges continues here */
         bool has_changed;     /* the partition has, since that search began */
+        bool has_warned;      /* that a delayed message stops retention by age */
         unsigned n_retries;
 };
 

@@ -1412,6 +1412,7 @@ int group_apply_pass(struct state *s, struct operation *op) {
 void waiting_make_ready(struct group *g, struct waiting *w, int64_t due_ms) {
         const uint64_t first = w->first, last = w->last;
 
+        delays_on_ready(g, w);
         w->state = WAITING_READY;
         w->due_ms = due_ms;
         waiting_insert(g, w);

@@ -208,6 +208,64 @@ TEST(a_clock_that_was_behind_deletes_nothing_early) {
         done(&x);
 }
 
+static void send_delayed(struct fixture *x, uint64_t id, int64_t delay_ms) {
+        Drmq__Proto__ProduceRequest q = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
+        _cleanup_(broker_reply_freep) struct broker_reply *r = nullptr;
+        struct slice batch = broker_batch(-1, -1, -1, 1, 10);
+        const struct produce_slice row = {
+                .partition_id = le64_of(id),
+                .not_before_ms = le64_of((uint64_t) (sim_world_wall_ms(x->f.world) + delay_ms)),
+                .batch_bytes = le32_of((uint32_t) batch.size),
+        };
+        uint64_t correlation;
+
+        correlation = broker_client_send(&x->c, FRAME_PRODUCE, &q, &row, sizeof(row), &batch, 1);
+        r = broker_client_wait(&x->c, correlation);
+        slice_done(&batch);
+        ASSERT_EQ(le32_get(broker_reply_result(r, 0)->error), DRMQ_ERROR_NONE);
+}
+
+TEST(a_shortened_retention_keeps_a_delayed_message_until_after_it_is_due) {
+        for (unsigned is_of_log = 0; is_of_log < 2; is_of_log++) {
+                struct fixture x;
+                uint64_t id;
+
+                begin(&x);
+                id = broker_client_topic(&x.c, "a", 1);
+                (void) broker_client_produce(&x.c, id, 1, 10);
+                send_delayed(&x, id, 2 * HOUR_MS);
+                for (unsigned i = 0; i < 30; i++) /* these close its segment */
+                        (void) broker_client_produce(&x.c, id, 1, 100000);
+                if (is_of_log) {
+                        x.f.config.log_max_age_usec = USEC_PER_HOUR;
+                        broker_reconfigure(x.f.broker, &x.f.config);
+                } else
+                        set(&x, "a", POLICY_RETENTION_MS, HOUR_MS);
+                (void) broker_client_produce(&x.c, id, 1, 10);
+
+                broker_fixture_run(&x.f, 129 * USEC_PER_MINUTE);
+                ASSERT_EQ(state_partition(data(&x), id)->first_offset, 1);
+                broker_fixture_run(&x.f, 4 * USEC_PER_MINUTE);
+                ASSERT_EQ(state_partition(data(&x), id)->first_offset, 33);
+                done(&x);
+        }
+}
+
+TEST(a_steady_flow_of_delayed_messages_does_not_stop_retention) {
+        struct fixture x;
+        uint64_t id;
+
+        begin(&x);
+        id = broker_client_topic(&x.c, "a", 1);
+        set(&x, "a", POLICY_RETENTION_MS, HOUR_MS);
+        for (unsigned i = 0; i < 30; i++) {
+                send_delayed(&x, id, 1000);
+                broker_fixture_run(&x.f, 4 * USEC_PER_MINUTE);
+        }
+        ASSERT_GE(state_partition(data(&x), id)->first_offset, 15);
+        done(&x);
+}
+
 TEST(an_expired_batch_is_served_as_an_empty_one) {
         Drmq__Proto__ProduceRequest q = DRMQ__PROTO__PRODUCE_REQUEST__INIT;
         struct slice batch = broker_batch(-1, -1, -1, 4, 100);

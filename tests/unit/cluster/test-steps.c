@@ -705,6 +705,36 @@ TEST(a_job_that_snoozes_beyond_its_retention_runs_again_and_then_becomes_a_dead_
         cluster_fixture_done(&f);
 }
 
+TEST(a_snoozed_job_outlasts_a_retention_that_is_shortened_later) {
+        struct settle_row row = { .delay_ms = le32_of(8000), .kind = SETTLE_SNOOZE };
+        struct broker_client c;
+        const struct group *g;
+
+        begin(1);
+        store("\"sends\":{\"next\":[" JOB "]}");
+        AWAIT(count("next") == 1);
+        g = join(&c, "g", "next", 1);
+        AWAIT(group_lease(g, 0));
+        row.partition_id = le64_of(g->partition->id);
+        row.group_id = le64_of(g->id);
+        row.delivery = le32_of(group_lease(g, 0)->delivery);
+        ASSERT_EQ(call(&c,
+                       FRAME_GROUP_SETTLE,
+                       PROTO(GroupSettleRequest, group_settle_request),
+                       &row,
+                       "",
+                       0),
+                  0);
+        broker_client_end(&c);
+
+        set_limit("next", POLICY_RETENTION_MS, 3000);
+        AWAIT(g->n_snoozing == 0);
+        cluster_fixture_run(&f, 2 * USEC_PER_SEC);
+        ASSERT_EQ(g->n_lost, 0);
+        AWAIT(g->n_lost == 1);
+        cluster_fixture_done(&f);
+}
+
 static enum drmq_error store_as(struct broker_client *c, const char *fields) {
         char *topics[] = { "q", "next", "alerts" }, key[16], text[600];
         enum drmq_error error;

@@ -369,11 +369,12 @@ static void retention_look(struct retention *r) {
         _cleanup_(mem_freep) struct retention_segment *segments = NULL;
         struct retention_limits limits = r->limits;
         struct shard *s = r->shard;
+        const bool has_max_age = limits.max_age_usec > 0 && !delays_may_keep(s->state); /* I6 */
         uint64_t open_bytes, to_index, wanted_index;
         bool wants_checkpoint;
         size_t n, n_kept;
 
-        if (limits.max_age_usec > 0 && clock_is_in_doubt(r))
+        if (!has_max_age || clock_is_in_doubt(r))
                 limits.max_age_usec = 0;
         if (list_segments(r, &segments, &n, &open_bytes) < 0) {
                 retention_fail(r, -ENOMEM);
@@ -389,7 +390,7 @@ static void retention_look(struct retention *r) {
                                  shard_now_ms(s),
                                  BUG(DROP_EARLY) ? UINT64_MAX : s->checkpoint_index,
                                  &wants_checkpoint);
-        if (r->limits.max_age_usec > 0 && n > n_kept)
+        if (has_max_age && n > n_kept)
                 retention_set_timer(r, next_look_usec(r, segments + n_kept));
         to_index = before_transactions(s->state, segments, n, wanted_index);
         if (to_index < wanted_index)

@@ -26,6 +26,8 @@
  *  I4  While the clock has jumped, or nobody else's is known, nothing is too old. Nor is it on a node alone
  *      that has only begun to look at its clock.
  *  I5  No first offset passes the last stable offset of its partition.
+ *  I6  No file is too old in a shard that may have delayed or snoozed messages. Only the enforcer
+ *      (service/enforcer.h) deletes by age there, and the cleaner frees the space.
  */
 
 #include "base/macro.h"

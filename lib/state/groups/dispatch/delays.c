@@ -3,6 +3,7 @@
 
 #include "base/alloc.h"
 #include "state/groups/group-internal.h"
+#include "state/groups/leases/snoozes.h"
 #include "state/state.h"
 
 struct delayed_batch {
@@ -96,6 +97,65 @@ uint64_t group_n_pending(struct group *g) {
                 return 0;
         return offsets_count(pending, g->first_offset, g->next_offset - 1) -
                offsets_count_common(pending, &g->done, g->first_offset, g->next_offset - 1);
+}
+
+/* A back-off does not count, nor does a snooze in an SQS queue. Either can be repeated without end,
+ * and would then stop retention. */
+static bool is_postponed(const struct group *g, const struct waiting *w) {
+        return w->state == WAITING_DELAYED &&
+               (waiting_is_snoozed(w) ? g->queue.lease_ms == 0 : w->n_deliveries == 0);
+}
+
+static void note_due(const struct groups *gs, struct partition *p, uint64_t offset) {
+        p->newer_due.first = p->newer_due.time_ms > 0 ? MIN(p->newer_due.first, offset) : offset;
+        p->newer_due.time_ms = gs->entry_ms;
+}
+
+void delays_on_ready(const struct group *g, const struct waiting *w) {
+        if (is_postponed(g, w))
+                note_due(g->groups, g->partition, w->first);
+}
+
+bool delays_may_keep(const struct state *s) {
+        return s->groups.delays.is_enabled || snoozes_are_used(s);
+}
+
+static uint64_t group_first_postponed(const struct group *g, uint64_t end) {
+        MAP_FOREACH(&g->waiting, n) {
+                const struct waiting *w = CONTAINER_OF(n, struct waiting, by_offset);
+
+                if (w->first >= end || is_postponed(g, w))
+                        return MIN(w->first, end);
+        }
+        return end;
+}
+
+uint64_t delays_first_waiting(const struct groups *gs, const struct partition *p, uint64_t end) {
+        struct offsets *pending = delays_pending(&gs->delays, p->id);
+        struct offsets *cancelled = jobs_cancelled(&gs->jobs, p->id);
+        uint64_t at = pending ? offsets_next(pending, 0) : end;
+
+        while (at < end && cancelled && offsets_has(cancelled, at))
+                at = offsets_next(pending, offsets_next_gap(cancelled, at));
+        at = MIN(at, end);
+        for (const struct group *g = groups_first_of(gs, p); g; g = group_next_of(g))
+                at = group_first_postponed(g, at);
+        return at;
+}
+
+uint64_t delays_first_due_since(struct partition *p, int64_t cutoff_ms) {
+        uint64_t first = UINT64_MAX;
+
+        /* With one note, a steady flow of delayed messages would keep the first one forever. */
+        if (p->older_due.time_ms < cutoff_ms) {
+                p->older_due = p->newer_due;
+                p->newer_due = (struct due_note){};
+        }
+        if (p->older_due.time_ms >= cutoff_ms)
+                first = p->older_due.first;
+        if (p->newer_due.time_ms >= cutoff_ms)
+                first = MIN(first, p->newer_due.first);
+        return first;
 }
 
 int delays_add(struct delays *d, struct partition *p, uint64_t first, uint32_t n, int64_t due_ms) {
@@ -260,6 +320,7 @@ int delays_take(struct delays *d, uint64_t partition_id, uint64_t offset, int64_
                 i++;
         b = x->heap[i];
         *ret_due_ms = b.due_ms;
+        note_due(CONTAINER_OF(d, struct groups, delays), x->partition, offset);
 
         /* Its ancestors each move down a place, which leaves the top to be dropped. */
         for (; i > 0; i = (i - 1) / 2)
@@ -305,6 +366,7 @@ index_release(struct groups *gs, struct delay_index *x, int64_t time_ms, int64_t
                 const struct delayed_batch b = index_pop(x);
 
                 gs->delays.n_pending -= b.n;
+                note_due(gs, x->partition, b.first);
                 if (offsets_remove(&x->pending, b.first, b.first + b.n - 1) < 0)
                         return -ENOMEM;
                 --*n_left;

@@ -26,6 +26,14 @@ struct group;
 struct groups;
 struct partition;
 struct state;
+struct waiting;
+
+/* Delayed or snoozed messages of a partition that have fallen due. It is not stored, because
+ * retention by age pauses after a start for as long as it would keep them. */
+struct due_note {
+        uint64_t first;  /* the lowest of their offsets */
+        int64_t time_ms; /* the append time at which the last one fell due; 0: there are none */
+};
 
 struct delays {
         bool is_enabled;
@@ -43,6 +51,20 @@ struct offsets *delays_pending(const struct delays *d, uint64_t partition_id);
 int64_t delays_due_ms(const struct delays *d, uint64_t partition_id, uint64_t offset);
 /* Returns how many pending messages the group has moved past. */
 uint64_t group_n_pending(struct group *g);
+
+/* For retention by age, which keeps delayed and snoozed messages until after they are due. */
+
+/* Whether the shard may have such messages. */
+bool delays_may_keep(const struct state *s);
+/* Returns the first offset below @end whose delay or snooze has not ended, or else @end. Cancelled
+ * jobs do not count. */
+uint64_t delays_first_waiting(const struct groups *gs, const struct partition *p, uint64_t end);
+/* Returns an offset below which nothing has fallen due since the append time @cutoff_ms, or
+ * UINT64_MAX. A message shares its note with later ones, and can count for as long as they do. It
+ * also discards the older note once that is before @cutoff_ms. */
+uint64_t delays_first_due_since(struct partition *p, int64_t cutoff_ms);
+/* Call it before a run becomes ready. */
+void delays_on_ready(const struct group *g, const struct waiting *w);
 
 /* For group*.c and state.c. Those with a result return 0 or -ENOMEM. */
 int delays_add(struct delays *d, struct partition *p, uint64_t first, uint32_t n, int64_t due_ms);
