@@ -710,6 +710,7 @@ int state_apply_log_start(struct state *s, struct operation *op) {
                 p = state_partition(s, id); /* NULL: it was deleted since */
                 if (!p || policy_is_set(&p->policy.policy))
                         continue;
+                delays_on_retention(&s->groups, p, first_offset);
                 if (partition_trim(s, p, first_offset, /* n_bytes= */ 0) < 0)
                         return -ENOMEM;
         }

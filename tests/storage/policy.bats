@@ -162,6 +162,14 @@ flood() { seq -f %01000.0f 3000 | drmq-send "$@"; }
         drmq-send "$topic" --delay 2h late
 }
 
+@test "retention-bytes reports the delayed messages that it deletes before a group exists" {
+        own_daemon
+        drmqctl topics create "$topic" --retention-bytes 200K
+        drmq-send "$topic" --delay 1h late
+        flood "$topic" --batch 8K
+        wait_until grep -q "removed delayed messages of $topic/0" "$(drmqd_dir "$topic")/log"
+}
+
 @test "retention-bytes keeps the newest messages, also if it is set afterwards" {
         seq -f %01000.0f 2000 | drmq-send "$topic" --batch 8K
         drmqctl topics alter "$topic" --retention-bytes 200K

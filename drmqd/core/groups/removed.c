@@ -40,6 +40,25 @@ static void log_removed(struct broker *b, const struct shard *s, const struct gr
                                                             : "log.max_bytes, log.max_age");
 }
 
+/* No group counts these messages as lost, because the partition has none. */
+static void log_removed_delayed(struct broker *b, struct shard *s) {
+        const uint64_t id = s->state->groups.delays.trimmed_id;
+        const struct topic_partition *p =
+                id > 0 ? state_topic_partition(broker_metadata(b)->state, id) : nullptr;
+
+        s->state->groups.delays.trimmed_id = 0;
+        if (!p)
+                return;
+        trace(b->tracer,
+              LOG_WARNING,
+              DRMQ_MESSAGE_GROUP_SKIPPED,
+              FIELDS(FIELD_SHARD(s->number), FIELD_TOPIC(p->topic->name), FIELD_PARTITION(id)),
+              "Retention removed delayed messages of %s/%" PRIu32
+              " before they were due. Raise the topic's retention-bytes or log.max_bytes",
+              p->topic->name,
+              p->number);
+}
+
 static void keep_for_members(struct group *g) {
         struct group_removed *u = &g->unreported;
 
@@ -53,6 +72,7 @@ void removed_on_applied(struct broker *b, struct shard *s) {
         uint64_t n_groups = 0, n_unlogged = 0;
         struct group *g;
 
+        log_removed_delayed(b, s);
         while ((g = list_pop(&s->state->groups.trimmed, struct group, trimmed))) {
                 if (n_groups++ < EVENTS_MAX)
                         log_removed(b, s, g);

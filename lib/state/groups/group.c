@@ -1525,6 +1525,7 @@ void groups_begin(struct groups *gs) {
                 ;
         while (list_pop(&gs->trimmed, struct group, trimmed))
                 ;
+        gs->delays.trimmed_id = 0;
         gs->n_results = 0;
         run_history_begin_entry(gs);
 }

@@ -611,7 +611,8 @@ int policy_apply_trim(struct state *s, struct operation *op) {
                 cold_on_purge(s, p);
                 if (expiring_on_purge(&p->policy.expiring, op->offset, s->time_ms) < 0)
                         return -ENOMEM;
-        }
+        } else
+                delays_on_retention(&s->groups, p, op->offset);
         return partition_trim(s, p, op->offset, op->n_bytes);
 }
 

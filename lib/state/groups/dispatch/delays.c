@@ -143,6 +143,11 @@ uint64_t delays_first_waiting(const struct groups *gs, const struct partition *p
         return at;
 }
 
+void delays_on_retention(struct groups *gs, const struct partition *p, uint64_t offset) {
+        if (!groups_first_of(gs, p) && delays_first_waiting(gs, p, offset) < offset)
+                gs->delays.trimmed_id = p->id;
+}
+
 uint64_t delays_first_due_since(struct partition *p, int64_t cutoff_ms) {
         uint64_t first = UINT64_MAX;
 

@@ -40,6 +40,8 @@ struct delays {
         struct map indexes; /* by partition id */
         uint64_t n_pending;
         int64_t due_ms; /* no batch is due earlier; INT64_MAX if there is none */
+        /* A partition without groups whose pending messages the last entry removed, or 0. */
+        uint64_t trimmed_id;
 };
 
 void delays_init(struct delays *d);
@@ -65,6 +67,8 @@ uint64_t delays_first_waiting(const struct groups *gs, const struct partition *p
 uint64_t delays_first_due_since(struct partition *p, int64_t cutoff_ms);
 /* Call it before a run becomes ready. */
 void delays_on_ready(const struct group *g, const struct waiting *w);
+/* Call it before retention raises a first offset to @offset. It sets delays.trimmed_id. */
+void delays_on_retention(struct groups *gs, const struct partition *p, uint64_t offset);
 
 /* For group*.c and state.c. Those with a result return 0 or -ENOMEM. */
 int delays_add(struct delays *d, struct partition *p, uint64_t first, uint32_t n, int64_t due_ms);
