@@ -107,7 +107,21 @@ static int remember_ends(struct drain *d, const struct drmq_group_info *groups, 
         return 0;
 }
 
-/* A partition that was created after the first check has nothing to drain. */
+int drain_record_ends(struct drain *d) {
+        const struct drmq_group_info *groups;
+        size_t n;
+        int r;
+
+        if (d->has_ends)
+                return 0;
+        r = get_status(d, &groups, &n);
+        if (r <= 0)
+                return r;
+        d->due_usec = d->pause_usec = 0; /* the first check is due at once */
+        return remember_ends(d, groups, n);
+}
+
+/* A partition that was created after the start has nothing to drain. */
 static uint64_t end_of(const struct drain *d, uint64_t partition_id) {
         const struct drain_end key = { .partition_id = partition_id };
         const struct drain_end *end = bsearch(&key, d->ends, d->n_ends, sizeof(key), compare_ends);
@@ -147,10 +161,12 @@ int drain_is_at_end(struct drain *d, usec_t idle_usec) {
                 const uint64_t end = end_of(d, g->partition_id);
                 const uint64_t n_mine = g->n_members > 0 ? g->members->n_leased : 0;
                 const bool has_unassigned = g->next_offset < end || g->n_waiting > 0;
+                const bool has_others = g->n_leased > n_mine || g->n_delayed > 0 || g->n_dying > 0;
 
                 if (g->first_offset >= end)
                         continue;
-                if (n_mine > 0 && g->members->oldest_offset < end)
+                /* With priorities, the oldest lease need not have the lowest offset. */
+                if (n_mine > 0 && (g->members->oldest_offset < end || !has_others))
                         return 0;
                 if (has_unassigned && (!g->is_paused || pause_ends_by_itself(g->why_paused)))
                         return 0;

@@ -18,7 +18,7 @@ struct drain_end {
 struct drain {
         drmq_client *client;
         drmq_member *member;
-        struct drain_end *ends; /* of each partition at the first check, ordered by id */
+        struct drain_end *ends; /* of each partition at the start, ordered by id */
         size_t n_ends;
         bool has_ends;
         bool has_delayed;        /* the group had delayed jobs at the last check */
@@ -30,13 +30,17 @@ struct drain {
 
 void drain_done(struct drain *d);
 
+/* For -e: records where the partitions end, once the member has joined all of them. Later calls do
+ * nothing. Returns 0, or a negative errno as below. */
+int drain_record_ends(struct drain *d);
+
 /* Both return 1 if the member may exit, 0 if it must ask again at d->due_usec or later, or a negative
  * errno, which is logged unless a signal caused it. */
 
 /* For --idle: the member has joined everywhere, and no message is on its way to it. @keeps_leases: it
  * does not settle the messages that it has printed. */
 int drain_is_idle(struct drain *d, bool keeps_leases);
-/* For -e: every message that existed at the first check is finished, with another member or not due.
+/* For -e: every message that existed at the start is finished, with another member or not due.
  * @idle_usec: how long the member has had nothing to do; 0 if it is working. */
 int drain_is_at_end(struct drain *d, usec_t idle_usec);
 

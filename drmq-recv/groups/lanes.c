@@ -427,6 +427,8 @@ static int commit(struct lanes *ls) {
                 /* The consumer passes over expired and corrupt messages by itself. */
                 if (l->n_busy == 0 && !l->is_paused && position != UINT64_MAX)
                         l->next = l->done = MAX(l->done, position);
+                if (l->n_busy == 0 && l->is_deferred)
+                        l->done = l->next;
                 if (!lane_has_advanced(l))
                         continue;
                 ps[n] = l->partition;

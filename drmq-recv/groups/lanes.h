@@ -33,6 +33,7 @@ struct lane {
         bool is_started;             /* --from has been applied */
         bool is_revoked;             /* it goes once it is not busy */
         bool is_paused;              /* in the consumer */
+        bool is_deferred;            /* it is paused at next, which is past the end for -e */
         bool is_abandoned;           /* I2; it is also revoked */
         bool is_deleted;             /* I3; it is also revoked */
 };

@@ -9,6 +9,8 @@
  *  I4  Nothing is begun, and commands are stopped, while the session may have ended.
  *  I5  A rejected message is finished when its dead letter is written. That commits its offset, so it waits
  *      until the pipeline is empty.
+ *  I6  With -e, a message past the end at the start is begun only while the member waits for other members.
+ *      These may need that message for their own ends.
  */
 
 #include "drmq-recv/groups/ordered.h"
@@ -63,6 +65,7 @@ struct ordered {
         usec_t reject_usec; /* when dead letters are written next; USEC_INFINITY: none waits */
         unsigned n_signals;
         bool is_valid, is_leaving, has_given_up, has_met_damage;
+        bool waits_for_others;
         int error; /* the first one; logged */
 };
 
@@ -144,9 +147,21 @@ static int on_output(void *userdata,
         return r;
 }
 
+/* Returns where the partition ended at the start, or 0 if it did not exist. Only for -e. */
+static uint64_t end_of(const struct ordered *o, const struct lane *l) {
+        const struct known_topic *t = o->lanes.topics;
+        const uint32_t number = l->partition.partition;
+        size_t first = 0;
+
+        for (; t->name != l->partition.topic; t++)
+                first += t->n_partitions;
+        return number < t->n_partitions ? o->ends[first + number].offset : 0;
+}
+
 static int begin_message(struct ordered *o, const drmq_message *m) {
         struct lane *l = lanes_find(&o->lanes, drmq_message_topic(m), drmq_message_partition(m));
         const bool wants_headers = o->worker || format_wants_headers(o->config->format);
+        const uint64_t offset = drmq_message_offset(m);
         const int64_t due_ms = drmq_message_deliver_at_ms(m);
         const int64_t early_ms = due_ms > 0 ? due_ms - now_wall_ms() : 0;
         struct drmq_lease lease;
@@ -154,6 +169,12 @@ static int begin_message(struct ordered *o, const drmq_message *m) {
 
         if (l->is_paused) /* it is read again later */
                 return 0;
+        if (o->config->exit_at_end && !o->waits_for_others && offset >= end_of(o, l)) { /* I6 */
+                l->next = offset;
+                l->is_deferred = true;
+                lane_hold(&o->lanes, l, USEC_INFINITY);
+                return 0;
+        }
         if (early_ms > 0) {
                 lane_hold(&o->lanes,
                           l,
@@ -519,6 +540,21 @@ static void replace_abandoned(struct ordered *o) {
         heartbeat_repeat_assignment(&o->heartbeat);
 }
 
+/* The group has not reached the end. Resumes the deferred lanes if that is up to others (I6). */
+static void resume_deferred(struct ordered *o) {
+        struct lanes *ls = &o->lanes;
+
+        o->waits_for_others = ls->n > 0;
+        for (size_t i = 0; i < ls->n && o->waits_for_others; i++)
+                o->waits_for_others = ls->all[i].done >= end_of(o, ls->all + i);
+        for (size_t i = 0; i < ls->n && o->waits_for_others; i++) {
+                if (!ls->all[i].is_deferred)
+                        continue;
+                ls->all[i].is_deferred = false;
+                lane_hold(ls, ls->all + i, 0);
+        }
+}
+
 static int commit_and_check_end(struct ordered *o) {
         const usec_t now = now_monotonic_usec();
         const bool is_idle = o->n_busy == 0 && o->is_valid && o->news.n_pending == 0 &&
@@ -537,6 +573,8 @@ static int commit_and_check_end(struct ordered *o) {
         r = is_idle ? is_caught_up(o) : 0;
         if (r == 0 && o->config->exit_at_end)
                 r = is_at_end(o);
+        if (r == 0 && o->config->exit_at_end)
+                resume_deferred(o);
         /* A check of many partitions is slow, and must leave most of the time for messages. */
         spent_usec = now_monotonic_usec() - now;
         o->next_check_usec = now + spent_usec + MAX(TICK_USEC, MIN(4 * spent_usec, CHECK_USEC_MAX));

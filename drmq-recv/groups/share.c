@@ -236,9 +236,16 @@ static bool is_idle(const struct share *s) {
                (outlet_is_empty(&s->output) || s->output.error < 0);
 }
 
+/* On a busy topic, the pipe of a slow reader never becomes empty, so -e does not wait for that. A
+ * busy worker checks only when it takes a message, because a check fails during an outage that its
+ * commands would outlast. */
+static bool checks_periodically(const struct share *s) {
+        return is_idle(s) || (s->config->exit_at_end && !s->worker);
+}
+
 /* When to check whether -e or --idle ends the run; USEC_INFINITY: never, as things are. */
 static usec_t end_check_usec(const struct share *s) {
-        if (s->is_leaving || !is_idle(s))
+        if (s->is_leaving || !checks_periodically(s))
                 return USEC_INFINITY;
         if (s->config->exit_at_end)
                 return s->drain.due_usec;
@@ -267,7 +274,7 @@ static int check_end(struct share *s, bool has_taken) {
                 return 0;
         if (is_idle(s) && !has_taken && idle_usec >= s->config->idle_usec)
                 return drain_is_idle(&s->drain, s->config->no_commit);
-        if (s->config->exit_at_end && (is_idle(s) || has_taken))
+        if (s->config->exit_at_end && (checks_periodically(s) || has_taken))
                 return drain_is_at_end(&s->drain, is_idle(s) ? idle_usec : 0);
         return 0;
 }
@@ -364,6 +371,8 @@ static int step(struct share *s) {
                 return 0;
         if (!s->is_leaving) {
                 r = subscription_look(&s->subscription);
+                if (r >= 0 && s->config->exit_at_end)
+                        r = drain_record_ends(&s->drain);
                 if (r == -ECANCELED && interrupt_count() > 0)
                         return 1;
                 if (r < 0)

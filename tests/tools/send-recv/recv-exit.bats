@@ -41,6 +41,26 @@ teardown() {
         [ "$(head -n 5 <<<"$output")" = "$(seq 5)" ]
 }
 
+@test "-g -e exits although new messages keep its pipe from becoming empty" {
+        seq 20 | drmq-send "$topic"
+        run_timeout bash -o pipefail -c 'drmq-recv "$1" -g g -e |
+                while read -r line; do echo "$line"; drmq-send "$1" more; done' bash "$topic"
+        expect 0
+        [ "$(head -n 20 <<<"$output")" = "$(seq 20)" ]
+}
+
+@test "--ordered -e leaves the messages that arrive after its start to the next run" {
+        drmqctl topics create "$topic" --partitions 2
+        seq 10 | drmq-send "$topic" --partition 0
+        run_timeout drmq-recv "$topic" -g ordered --ordered -e --feed line \
+                --exec 'cat; drmq-send "$DRMQ_TOPIC" --partition "$((DRMQ_OFFSET % 2))" more'
+        expect 0
+        prints "$(seq 10)"
+        run_timeout drmq-recv "$topic" -g ordered --ordered -e
+        expect 0
+        prints "$(yes more | head -n 10)"
+}
+
 @test "-g -e fails if the group is paused with messages left, or if the topic is missing" {
         run_timeout drmq-recv "$topic" -g g -e
         expect 1
