@@ -16,9 +16,12 @@ struct scanner {
         bool may_set, explains_braces;
         bool is_unclear; /* the scanner cannot follow the command */
         struct word {
-                char text[32]; /* the start of its literal characters, without quotes */
-                size_t n;      /* of those, and of its expansions */
+                /* The start of its literal characters, without quotes. */
+                char text[COMMAND_WORD_MAX];
+                size_t n; /* of those, and of its expansions */
                 bool is_quoted;
+                /* The shell uses exactly that text. Only scan_simple() sets this. */
+                bool is_literal;
         } delimiter; /* of a here-document that begins on the next line; n is 0 if there is none */
 };
 
@@ -42,6 +45,12 @@ static bool is_among(const struct word *w, const char *words) {
                 if ((p == words || p[-1] == ' ') && strcspn(p, " ") == w->n)
                         return true;
         return false;
+}
+
+static bool is_assignment(const struct word *w) {
+        const size_t n_name = strspn(w->text, NAME_CHARACTERS);
+
+        return n_name > 0 && w->text[n_name] == '=';
 }
 
 static bool names_argument(const char *p) {
@@ -156,14 +165,11 @@ static enum place note_name(struct scanner *s, const struct word *w) {
 
 /* Returns the place of the next word. */
 static enum place note_word(struct scanner *s, const struct word *w, enum place place) {
-        const size_t n_name = strspn(w->text, NAME_CHARACTERS);
-        const bool assigns = n_name > 0 && w->text[n_name] == '=';
-
         s->explains_braces |= is_among(w, "find xargs parallel fd echo printf jq");
 
         switch (place) {
         case PLACE_NAME:
-                return assigns ? PLACE_NAME : note_name(s, w);
+                return is_assignment(w) ? PLACE_NAME : note_name(s, w);
         case PLACE_SET:
                 s->may_set |= !w->text[0] || !strchr("-+", w->text[0]) || is_among(w, "- --");
                 return strchr(w->text, 'o') ? PLACE_SET_OPTION : PLACE_SET;
@@ -231,4 +237,109 @@ struct argument_use argument_use_of(const char *command) {
         s.use.may_use |= s.is_unclear;
         s.use.has_braces &= !s.explains_braces && !s.use.may_use;
         return s.use;
+}
+
+/* ---- Files ---- */
+
+struct simple_command {
+        struct word name, operand; /* n is 0 if there is none */
+        bool substitutes;          /* it may have a command substitution */
+};
+
+/* Also skips comments. */
+static void skip_blanks(struct scanner *s, const char *blanks) {
+        while (*(s->p += strspn(s->p, blanks)) == '#')
+                s->p += strcspn(s->p, "\n");
+}
+
+/* Whether one of @characters occurs between @begin and the scanner's position. */
+static bool has_passed(const struct scanner *s, const char *begin, const char *characters) {
+        return strcspn(begin, characters) < (size_t) (s->p - begin);
+}
+
+static void note_simple_word(struct simple_command *c, const struct word *w) {
+        if (c->name.n == 0 && !is_assignment(w) && !is_among(w, "exec command time {"))
+                c->name = *w;
+        else if (c->name.n > 0 && c->operand.n == 0 && w->text[0] != '-')
+                c->operand = *w;
+}
+
+/* Scans up to the operator that ends a simple command. */
+static struct simple_command scan_simple(struct scanner *s) {
+        struct simple_command c = {};
+        bool is_target = false; /* the next word belongs to a redirection */
+
+        skip_blanks(s, " \t\n");
+        while (*s->p && !strchr("\n;&|()", *s->p)) {
+                const char *begin = s->p;
+                struct word w = {};
+
+                if (begin[0] == '\\' && begin[1] == '\n')
+                        s->p += 2;
+                else if (begin[0] == '<' && begin[1] == '<')
+                        give_up(s);
+                else if (begin[0] == '<' || begin[0] == '>') {
+                        s->p += 1 + (begin[1] == '&' || begin[1] == '|');
+                        is_target = true;
+                } else {
+                        const char after_digits = begin[strspn(begin, "0123456789")];
+
+                        scan_word(s, &w, '\0');
+                        c.substitutes |= has_passed(s, begin, "`(");
+                        w.is_literal = w.n < sizeof(w.text) && !c.substitutes &&
+                                       !has_passed(s, begin, "$\\*?[{~");
+                        if (!is_target && after_digits != '<' && after_digits != '>')
+                                note_simple_word(&c, &w);
+                        is_target = false;
+                }
+                skip_blanks(s, " \t");
+        }
+        return c;
+}
+
+/* Whether the command can neither create a program nor change the directory. */
+static bool only_prepares(const struct simple_command *c) {
+        return !c->substitutes && (c->name.n == 0 || is_among(&c->name, "set read export umask"));
+}
+
+/* A path such as /dev/stdin names another file for the worker than for its command. */
+static bool is_path(const struct word *w, const char *marks) {
+        return w->is_literal && strpbrk(w->text, marks) && strncmp(w->text, "/dev/", 5) != 0 &&
+               strncmp(w->text, "/proc/", 6) != 0;
+}
+
+static void add_program(struct command_files *f, const struct word *w) {
+        if (is_path(w, "/") && f->n_programs < COMMAND_PROGRAMS_MAX)
+                memcpy(f->programs[f->n_programs++], w->text, sizeof(w->text));
+}
+
+struct command_files command_files_of(const char *command) {
+        struct scanner s = { .p = command };
+        struct command_files f = {};
+        struct simple_command c;
+        bool is_piped = false;
+
+        for (;;) {
+                c = scan_simple(&s);
+                if (s.is_unclear || *s.p == '(' || *s.p == ')' ||
+                    is_among(&c.name, "if while until case function ! [["))
+                        return f; /* I2 */
+                if (s.p[0] == '|' && s.p[1] != '|') {
+                        add_program(&f, &c.name);
+                        is_piped = true;
+                } else if (is_piped || !only_prepares(&c))
+                        break;
+                else if (s.p[0] == '&' && s.p[1] == '&')
+                        s.p++;
+                else if (s.p[0] != ';' && s.p[0] != '\n')
+                        break;
+                s.p++;
+        }
+        skip_blanks(&s, " \t\n;");
+        f.is_last = !*s.p;
+        if (!f.is_last && !strstr(s.p, "||")) /* with ||, the command may handle the failure */
+                add_program(&f, &c.name);
+        if (f.is_last && !is_piped && is_path(&c.operand, "./"))
+                memcpy(f.script, c.operand.text, sizeof(f.script));
+        return f;
 }

@@ -4,8 +4,10 @@
 
 #include "drmq-recv/commands/command.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/alloc.h"
@@ -13,6 +15,7 @@
 
 int command_init(struct command *c, const char *text, enum feed feed, const sigset_t *mask) {
         sigset_t defaults;
+        struct stat st;
 
         assert(c);
         assert(text);
@@ -23,6 +26,8 @@ int command_init(struct command *c, const char *text, enum feed feed, const sigs
                                          (char *) text,
                                          feed == FEED_ARG ? (char *) "sh" : NULL },
                                .feed = feed };
+        c->files = command_files_of(text);
+        c->had_script = stat(c->files.script, &st) >= 0 && S_ISREG(st.st_mode);
         if (environment_init(&c->environment,
                              strlen(text) + (feed == FEED_ARG ? ARGUMENT_BYTES_MAX : 0)) < 0)
                 return -ENOMEM;
@@ -48,6 +53,27 @@ void command_done(struct command *c) {
                 return;
         (void) posix_spawnattr_destroy(&c->attributes);
         environment_done(&c->environment);
+}
+
+const char *command_broken_program(const struct command *c, int *ret_error) {
+        for (size_t i = 0; i < c->files.n_programs; i++) {
+                const char *path = c->files.programs[i];
+                struct stat st;
+
+                if (stat(path, &st) < 0 || access(path, X_OK) < 0)
+                        *ret_error = errno == ENOTDIR ? -ENOENT : -errno;
+                else
+                        *ret_error = S_ISREG(st.st_mode) ? 0 : -EACCES;
+                if (*ret_error == -ENOENT || *ret_error == -EACCES)
+                        return path;
+        }
+        return nullptr;
+}
+
+bool command_lacks_script(const struct command *c) {
+        const char *path = c->files.script;
+
+        return path[0] && access(path, F_OK) < 0 && (errno == ENOENT || errno == ENOTDIR);
 }
 
 /* The value as a file that is read from its beginning. Return: a descriptor, new; negative errno. */

@@ -10,6 +10,7 @@
 #include <signal.h>
 #include <spawn.h>
 
+#include "drmq-recv/commands/argument-use.h"
 #include "drmq-recv/commands/environment.h"
 
 /* The kernel's limit for one argument, with its NUL, if pages have 4 KiB. */
@@ -23,12 +24,20 @@ struct command {
         enum feed feed;
         struct environment environment;
         posix_spawnattr_t attributes;
+        struct command_files files;
+        bool had_script; /* files.script was a regular file at the start */
 };
 
 /* @text: borrows for the life of the command. @mask: signals that it begins with blocked. Return: 0;
  * -ENOMEM. */
 int command_init(struct command *c, const char *text, enum feed feed, const sigset_t *mask);
 void command_done(struct command *c);
+
+/* Returns the first of files.programs that cannot be executed, or NULL. @ret_error is then -ENOENT
+ * or -EACCES. */
+const char *command_broken_program(const struct command *c, int *ret_error);
+/* Whether files.script names no file. */
+bool command_lacks_script(const struct command *c);
 
 /**
  * command_start() - run it for a message

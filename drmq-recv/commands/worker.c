@@ -969,6 +969,53 @@ static int worker_moderate(struct worker *w) {
 
 /* ---- Processes ---- */
 
+static bool text_has(struct run_text text, const char *s) {
+        return memmem(text.p, text.n, s, strlen(s));
+}
+
+/* Whether a run has failed because its script is missing, for which interpreters have no common
+ * exit status. The error output must name the script, because a command may also remove its operand
+ * or test for it. A restarted worker has never seen the script, and needs a clear message. */
+static bool job_lacks_script(const struct worker *w, const struct job *j) {
+        const char *path = w->command.files.script, *slash = strrchr(path, '/');
+        const struct run_text tail = { j->errors->tail, j->errors->n_tail };
+        const struct run_text line = last_error_line(j);
+
+        if (!command_lacks_script(&w->command))
+                return false;
+        if (w->command.had_script)
+                return text_has(tail, slash ? slash + 1 : path);
+        return text_has(line, path) && text_has(line, "No such file");
+}
+
+/* Gives the job the status that the shell has for a program that it cannot execute. */
+static void job_note_broken(struct job *j, const char *program, int error) {
+        char line[COMMAND_WORD_MAX + 128];
+
+        (void) log_error_errno(error, "Cannot execute %s: %m", program);
+        (void) snprintf(line, sizeof(line), "drmq-recv: %.255s: %s\n", program, strerror(-error));
+        capture_note(j->errors, line);
+        j->status = W_EXITCODE(error == -ENOENT ? STATUS_NOT_FOUND : STATUS_NOT_EXECUTABLE, 0);
+}
+
+/* Corrects the status of a run that lacked one of its files. A program may have gone since
+ * job_spawn() checked it. If other commands follow it, they may have removed it after it ran. */
+static void job_check_files(const struct worker *w, struct job *j) {
+        const struct run_text tail = { j->errors->tail, j->errors->n_tail };
+        const int status = exit_status(j->status);
+        const char *program;
+        int error = 0;
+
+        if (j->is_overdue || status == STATUS_REJECT || status >= STATUS_NOT_EXECUTABLE ||
+            (status > 0 && status == w->config->snooze_status))
+                return;
+        program = command_broken_program(&w->command, &error);
+        if (program && (w->command.files.is_last || text_has(tail, program)))
+                job_note_broken(j, program, error);
+        else if (status > 0 && job_lacks_script(w, j))
+                j->status = W_EXITCODE(STATUS_NOT_FOUND, 0);
+}
+
 /* What it has printed up to now is all: what it left behind may hold the pipe for ever. */
 static int job_end(struct worker *w, struct job *j) {
         int n_left = 0, r = 1;
@@ -978,6 +1025,7 @@ static int job_end(struct worker *w, struct job *j) {
         /* During a shutdown, a command may have received the signal too, and may exit with any status. */
         j->is_excused = j->is_excused || interrupt_count() > 0;
         capture_drain(&w->capture, j->errors);
+        job_check_files(w, j);
         if (j->output_fd >= 0)
                 (void) ioctl(j->output_fd, FIONREAD, &n_left);
         while (r > 0 && n_left > 0) {
@@ -1184,10 +1232,11 @@ static const char *why_unfit(const struct worker_config *config, const struct sh
                        : NULL;
 }
 
-/* Starts the command. If why_unfit() rejects the message, this function succeeds without starting a
- * process. */
+/* Starts the command. If why_unfit() rejects the message, or a program cannot be executed, this
+ * function succeeds without starting a process. */
 static int job_spawn(struct worker *w, struct job *j, const struct shown *m, struct attempt a) {
         _cleanup_(fd_closep) int error_fd = -EBADF;
+        const char *program;
         char position[40];
         int r;
 
@@ -1211,6 +1260,12 @@ static int job_spawn(struct worker *w, struct job *j, const struct shown *m, str
         j->why_unfit = why_unfit(w->config, m);
         if (j->why_unfit) {
                 j->status = W_EXITCODE(STATUS_REJECT, 0);
+                list_append(&w->ended, &j->in_ended);
+                return 0;
+        }
+        program = command_broken_program(&w->command, &r);
+        if (program) {
+                job_note_broken(j, program, r);
                 list_append(&w->ended, &j->in_ended);
                 return 0;
         }

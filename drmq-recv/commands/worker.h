@@ -5,6 +5,7 @@
  * Runs a command for each message, several at a time, and settles the message by its exit status: 0 it is
  * acknowledged, 100 it goes to the dead letters, 126 and 127 say that the command could not be run, all
  * else is a failure. So is a command that exceeds the time limit, whatever its exit status.
+ * If the shell or an interpreter hides that a file is missing, the worker supplies 126 or 127.
  *
  * The outputs of commands go to the outlet one after another. Parallel commands keep theirs until they end, in memory up
  * to JOB_OUTPUT_KEPT bytes and then in a spool. If there is no room in the spool, a command becomes the speaker, whose

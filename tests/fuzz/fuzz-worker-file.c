@@ -12,8 +12,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
 static void scan_command(const uint8_t *data, size_t n) {
         _cleanup_(mem_freep) char *command = mem_strndup(n > 0 ? (const char *) data : "", n);
         const struct argument_use use = argument_use_of(command ?: "");
+        const struct command_files files = command_files_of(command ?: "");
 
         assert(use.may_use || !use.needs);
+        for (size_t i = 0; i < files.n_programs; i++)
+                assert(strchr(files.programs[i], '/'));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {

@@ -132,6 +132,47 @@ has_state() { drmqctl jobs show --group g "$topic" "$1" --json | jq -e ".state =
         drmqctl status
 }
 
+@test "a missing script of an interpreter uses no attempt, also after a restart" {
+        echo 'cat; echo' >job.sh
+        drmq-send "$topic" a
+        start_worker "$topic" --tries 1 --exec 'sh job.sh'
+        wait_until grep -qs a "$dir/out"
+        mv job.sh away
+        drmq-send "$topic" b
+        worker_exits 1
+        work 'sh job.sh' -e -P 4
+        expect 1
+        says 'The command cannot be run .exit status 127'
+        mv away job.sh
+        drmqctl jobs run g "$topic" 0:1 || true # it is delayed only if it was declined
+        work 'sh job.sh' -e
+        expect 0
+        prints b
+}
+
+@test "a command that removes its operand and fails uses an attempt" {
+        echo 'rm -f "$1"; exit 1' | install /dev/stdin job.sh
+        touch input.txt
+        drmq-send "$topic" a
+        work './job.sh input.txt' -e --tries 1
+        expect 1
+        says 'failed with exit status 1; the message becomes a dead letter'
+}
+
+@test "a pipeline whose program cannot be executed acknowledges nothing" {
+        drmq-send "$topic" a
+        group=first work './job.sh | tee -a job.log' -e --tries 1
+        expect 1
+        says 'The command cannot be run .exit status 127'
+        [ ! -e job.log ]
+        echo 'cat; echo' >job.sh
+        start_worker "$topic" -P 4 --pause-if-broken 500ms --exec './job.sh 2>&1 | tee -a job.log'
+        wait_until grep -qs 'Cannot execute ./job.sh: Permission denied' "$dir/err"
+        chmod +x job.sh
+        wait_until grep -qsx a job.log
+        wait_until has_unfinished
+}
+
 verbose='seq 500000; touch printed; until [ -e go ]; do sleep 0.05; done; echo end'
 
 @test "a job with a large output holds up no other, and its output stays in one piece" {

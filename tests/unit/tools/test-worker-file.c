@@ -146,6 +146,53 @@ TEST(the_use_of_the_argument_is_found) {
         }
 }
 
+TEST(the_files_of_a_command_are_found) {
+        static const struct {
+                const char *files; /* the first two programs, and the script */
+                const char *command;
+        } cases[] = {
+                { ",,job.py", "python3 job.py" },
+                { ",,my job.py", "set -e; X=1 exec python3 -u 'my job.py' a.txt # b | c" },
+                { ",,/a/job.sh", "read -r x && 2>&1 <in.txt sh \\\n /a/job.sh;\n" },
+                { "./a,,", "./a | tee -a job.log" },
+                { "./a,/b,", "./a \"$1\" 2>&1 | jq '(.)' |\n\"/b\" | ./c" },
+                { "./a,,", "./a; echo done" },
+                { "./a,,", "{ ./a; echo; } | tee log" },
+                { "./a,,", "./a | ./b || true" },
+                { "./a,,", "./a | while read -r x; do ./b | cat; done" },
+                { ",,", "./a" },
+                { ",,", "./a || ./b" },
+                { ",,", "cat >out.txt" },
+                { ",,", "make all" },
+                { ",,", "rm old.txt; sh job.sh" },
+                { ",,", "sh \"$1\" a.txt" },
+                { ",,", "sh *.sh" },
+                { ",,", "cd dir && ./a | tee log" },
+                { ",,", "make; ./a | tee log" },
+                { ",,", "x=$(make); ./a | tee log" },
+                { ",,", "X=`make` ./a | tee log" },
+                { ",,", "$dir/a | ~/b | /dev/stdin | tee log" },
+                { ",,", "if cat | ./a; then true; fi" },
+                { ",,", "case $x in a|./b|c) true;; esac" },
+                { ",,", "read x <<E\n./a | b\nE" },
+        };
+
+        for (size_t i = 0; i < ELEMENTSOF(cases); i++) {
+                const struct command_files f = command_files_of(cases[i].command);
+                char got[256], wanted[256];
+
+                (void) snprintf(got,
+                                sizeof(got),
+                                "%.30s,%.30s,%.30s %.100s",
+                                f.programs[0],
+                                f.programs[1],
+                                f.script,
+                                cases[i].command);
+                (void) snprintf(wanted, sizeof(wanted), "%s %s", cases[i].files, cases[i].command);
+                ASSERT_STREQ(got, wanted);
+        }
+}
+
 TEST(random_text_in_single_quotes_changes_nothing) {
         static const char bytes[] = "a1$$@ \n\"`\\#;={}():-<<|";
         struct random rng;
