@@ -32,8 +32,9 @@ import { Task } from "./task.js";
 // copy. Job.data is decoded again if something reads it later.
 const COPY_BYTES_MAX = 2000;
 const NO_QUEUE =
-  'An App needs a queue of its own, as in new App("shop"). ' +
-  'To keep the jobs of an App that had none, use new App({ queue: "tasks", idsPerTask: false })';
+  'An App needs a queue of its own, as in new App("shop"). If the App has run without one, its jobs are in the ' +
+  'queue "tasks", so add queue: "tasks" and keep its other options';
+const KEEP_IDS = ". If it has sent jobs with ids, also add idsPerTask: false";
 
 /** @internal */
 export const SERVICE = Symbol.for("drmq.service");
@@ -131,7 +132,7 @@ export class App {
     if (isPositional && "queue" in second) throw new TypeError("Pass the App's queue only as the first argument");
     const given: AppOptions & { queue?: string } = isPositional ? { ...second, queue: first } : { ...first };
     const { idsPerTask = true, outbox, name, queue, queues = [], ...options } = given;
-    if (queue === undefined) throw new TypeError(NO_QUEUE);
+    if (queue === undefined) throw new TypeError(NO_QUEUE + (given.idsPerTask === undefined ? KEEP_IDS : ""));
     if (outbox !== undefined && !("idleCount" in Object(outbox))) throw new TypeError("outbox must be a Pool of pg");
     if (!Array.isArray(queues) || !queues.every((queue) => typeof queue === "string" && isQueueName(queue))) {
       throw new TypeError("queues must be a list of names of queues");

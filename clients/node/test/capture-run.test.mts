@@ -252,7 +252,10 @@ test("settings that could have no effect are errors", async () => {
 
 test("wrong definitions fail at once", () => {
   for (const options of [undefined, {}, { name: "shop" }]) {
-    assert.throws(() => new App(options as never), /needs a queue.*queue: "tasks", idsPerTask: false/);
+    assert.throws(() => new App(options as never), /needs a queue.*add queue: "tasks".*add idsPerTask: false/);
+  }
+  for (const idsPerTask of [true, false]) {
+    assert.throws(() => new App({ idsPerTask } as never), /add queue: "tasks" and keep its other options$/);
   }
   assert.throws(() => new App("shop", { queue: "mail" } as never), /only as the first/);
   assert.throws(() => new App("a.b").task("a", { cron: "* * * * *" }, () => {}), /unlike its queue.*{ name }/);

@@ -45,9 +45,10 @@ ATTEMPTS, BACKOFF, TIMEOUT = 35, ("2s", "1h"), "30min"
 # copy. Job.data is decoded again if something reads it later.
 COPY_BYTES_MAX = 500
 NO_QUEUE = (
-    'An App needs a queue of its own, as in App("shop"). To keep the jobs of an app that had none, use '
-    'App(queue="tasks", ids_per_task=False)'
+    'An App needs a queue of its own, as in App("shop"). If the app has run without one, its jobs are in the queue '
+    '"tasks", so add queue="tasks" and keep its other options'
 )
+KEEP_IDS = ". If it has sent jobs with ids, also add ids_per_task=False"
 
 
 class Decorator(Protocol):
@@ -93,14 +94,14 @@ class App:
         timeout: Duration = 30,
         ca: str | None = None,
         token_file: str | os.PathLike[str] | None = None,
-        ids_per_task: bool = True,
+        ids_per_task: bool | None = None,
         outbox: object = None,
         convert_dicts: bool | None = None,
         name: str | None = None,
         queues: Iterable[str] = (),
     ) -> None:
         if queue is None:
-            raise TypeError(NO_QUEUE)
+            raise TypeError(NO_QUEUE + (KEEP_IDS if ids_per_task is None else ""))
         if not isinstance(queue, str) or not sending.is_queue_name(queue):
             raise ValueError(f"{sending.NAME_RULE}, unlike {queue!r}")
         self._default_queue, self._shared_queues, self._warned = queue, list(queues), set[str]()

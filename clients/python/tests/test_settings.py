@@ -180,7 +180,10 @@ def test_the_queue_of_an_app() -> None:
     assert app.queue("other").name == "other"
     assert [app.name, drmq.App("shop.mail").name, drmq.App("mail", name="shop").name] == ["shop", "shop.mail", "shop"]
     for name in None, "shop":
-        with pytest.raises(TypeError, match='queue="tasks", ids_per_task=False'):
+        with pytest.raises(TypeError, match=r'add queue="tasks".*add ids_per_task=False'):
             drmq.App(name=name)
+    for ids_per_task in True, False:
+        with pytest.raises(TypeError, match=r'add queue="tasks" and keep its other options$'):
+            drmq.App(ids_per_task=ids_per_task)
     with pytest.raises(ValueError, match="queue's name"):
         drmq.App("a b")
