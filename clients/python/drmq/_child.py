@@ -34,6 +34,7 @@ from typing import Any, cast
 
 from ._app import App
 from ._base.log import log, log_to_stderr
+from ._base.reason import clear_variables
 from ._base.signals import STOP_SIGNALS, Programs, handle
 from ._jobs import event_loop
 from ._jobs.job import ACK, CHECK_SECONDS, Outcome, Process, TaskJob, current
@@ -174,7 +175,11 @@ def perform(app: App, job: ChildJob, slot: memoryview) -> Outcome:
         error = raised
     exit_if_forked(job._parent.pid, error)
     job._is_finished = True
-    return job._outcome(error)
+    outcome = job._outcome(error)
+    if error is not None:
+        clear_variables(error)
+        del error  # its traceback also has this frame, which is still running
+    return outcome
 
 
 def run_jobs(app: App, parent: Parent, deadline: float, jobs: list[Any], max_memory: int) -> bool:

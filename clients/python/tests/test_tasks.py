@@ -6,6 +6,8 @@ import json
 import socket
 import subprocess
 import time
+import traceback
+import weakref
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
@@ -596,3 +598,31 @@ def test_dicts_stay_dicts_if_the_app_says_so(drmq_node: TemporaryNode, caplog: p
     with pytest.raises(TypeError, match=f"has no field.*{option}"):
         task.send(fields | {"more": 2})
     assert task.job("0:0").result(WAIT) == Order(1) and "A result is converted from a dict to Order" in caplog.text
+
+
+def test_a_failed_attempt_frees_its_variables_and_keeps_its_traceback(app: drmq.App) -> None:
+    variables, errors = list[Any](), list[Any]()
+    app.after_job(lambda job, error: errors.append(error))
+
+    def load() -> None:
+        data = {"large"}
+        variables.append(weakref.ref(data))
+        raise KeyError("missing")
+
+    @app.task(name="plain", attempts=1, keep_result="1h")
+    def plain() -> None:
+        try:
+            load()
+        except KeyError:
+            raise ValueError("bad document") from None
+
+    @app.task(name="coroutine", attempts=1, keep_result="1h", soft_timeout="10min")
+    async def coroutine() -> None:
+        load()
+
+    with app.worker():
+        for task in plain, coroutine:
+            with pytest.raises(drmq.JobFailed):
+                task.send().result(WAIT)
+    assert [variable() for variable in variables] == [None, None]
+    assert [traceback.extract_tb(error.__traceback__)[-1].name for error in errors] == ["plain", "load"]

@@ -83,3 +83,20 @@ def describe(error: BaseException, limit: int) -> str:
         shown = [text for j, (_, text) in enumerate(some) if (i, j) in kept]
         heads[i] += "".join(shown) + (MORE if len(shown) < len(some) else "")
     return "\n".join(heads)
+
+
+def clear_variables(error: BaseException) -> None:
+    """Frees the local variables in the tracebacks of an error and of its causes. The tracebacks stay printable.
+
+    Several frames that an error passes refer to it. These cycles would keep the handler's variables in memory until
+    the garbage collector runs, which takes no account of their size.
+    """
+    pending: list[BaseException | None] = [error]
+    seen = set[int]()
+    while pending:
+        if (one := pending.pop()) is not None and id(one) not in seen:
+            seen.add(id(one))
+            traceback.clear_frames(one.__traceback__)
+            pending += [one.__cause__, one.__context__]
+            if isinstance(one, BaseExceptionGroup):
+                pending.extend(one.exceptions)

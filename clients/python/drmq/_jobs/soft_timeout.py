@@ -274,3 +274,4 @@ async def wait(value: Awaitable[Any], deadline: float, thread: JobThread) -> Any
         raise SoftTimeout().with_traceback(error.__traceback__) from None
     finally:
         timer.cancel()
+        task = None  # it will hold the handler's error, whose traceback leads back here through `relay`

@@ -14,6 +14,7 @@ from typing import Any
 from .._base import threads
 from .._base.errors import Error
 from .._base.log import log
+from .._base.reason import clear_variables
 from .._base.signals import join
 from .._base.values import Duration
 from .._jobs import event_loop, gathered, orm
@@ -199,7 +200,10 @@ class Worker(LeaseHolder):
     def _end(self, job: Job, error: BaseException | None) -> bool:
         """Returns False if a time limit has already ended the job."""
         exit_if_forked(self._pid, error)
-        return not job._is_finished and self._finish(job, job._outcome(error))
+        outcome = None if job._is_finished else job._outcome(error)
+        if error is not None:
+            clear_variables(error)
+        return outcome is not None and self._finish(job, outcome)
 
     def _finish(self, job: Job, outcome: Outcome) -> bool:
         with self._lock:
