@@ -48,6 +48,7 @@ for (const [name, handler] of Object.entries(handlers)) {
   app.task(name, { queue, ...limits }, () => handler(currentJob()));
   app.task(`limited-${name}`, { queue, timeout: "2s", ...limits }, () => handler(currentJob()));
 }
+app.task("soft", { queue, softTimeout: "2s", ...limits }, () => handlers.polite(currentJob()));
 
 const work = (name) => name && new Queue(name, queueLimits).work((job) => handlers[job.data.task.replace("limited-", "")](job), { lease, timeout, stopTimeout, ...limits });
 if (process.argv[1].endsWith("jobs.mjs")) await Promise.all([queue, process.env.SECOND].map(work));

@@ -95,6 +95,8 @@ def work(name):
 for function in stubborn, polite, blocking, printing, failing, forking, snoozing, forwarding, chaining, quick:
     app.task(name=function.__name__, queue=queue, **limits)(function)
     app.task(name=f"limited-{function.__name__}", queue=queue, timeout="2s", **limits)(function)
+app.task(name="soft", queue=queue, soft_timeout="2s", **limits)(polite)
+app.task(name="soft-blocking", queue=queue, soft_timeout="2s", **limits)(stubborn)
 
 if __name__ == "__main__":
     if "SECOND" in os.environ:

@@ -276,6 +276,20 @@ def test_the_time_limit_fails_the_job_and_ends_its_programs(w):
     w.still_works()
 
 
+@pytest.mark.parametrize("w, task", [*((name, "soft") for name in TASKS), ("python", "soft-blocking")], indirect=["w"])
+def test_a_soft_timeout_ends_the_programs_and_repeats_no_neighbor(w, task):
+    neighbors = [w.send(NEIGHBOR)] if w.name in SHARED else []
+    job = w.run(f"sh -c '{ENDLESS}' & wait", 1, task)
+    with pytest.raises(drmq.JobFailed, match="SoftTimeout"):
+        job.result(60)
+    Path("go").touch()
+    for neighbor in neighbors:
+        neighbor.result(60)
+    until(lambda: have_ended(lines("pids")))
+    w.still_works()
+    assert len(lines("neighbor")) == len(neighbors)
+
+
 @case(SUPERVISED)
 def test_a_crash_of_the_handler_fails_the_job_and_ends_its_programs(w):
     job = w.run(f"echo $PPID >handler; {FAMILY}", 3)

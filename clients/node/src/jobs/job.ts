@@ -126,6 +126,8 @@ export type Outcome = {
   isExhausted?: boolean;
   /** A stop signal has reached the job's programs or its process. */
   isExcusable?: boolean;
+  /** A nack after the soft timeout has fired. */
+  isTimedOut?: boolean;
 };
 export const RELEASE: Outcome = { route: "release" };
 export const CANCELLED: Outcome = { route: "nack", fields: ',"reason":"The job was cancelled while it was running"' };
@@ -198,6 +200,7 @@ export class RunningJob implements Job<unknown> {
   #followUps?: { jobs: string[]; batches: Promise<string>[] };
   #progress?: { text: string; sentAt: number; timer?: NodeJS.Timeout };
   #hasEnded = false;
+  #isTimedOut = false;
 
   constructor(
     readonly message: Message,
@@ -244,8 +247,10 @@ export class RunningJob implements Job<unknown> {
 
   /** Calls the handler, and aborts the signal at the soft time limit. The handler's outcome still counts. */
   async limit(handler: () => unknown): Promise<unknown> {
-    const abort = () =>
+    const abort = () => {
+      this.#isTimedOut = true;
       (this.#controller ??= new AbortController()).abort(new SoftTimeout("The job exceeded its soft time limit"));
+    };
     const timer = setTimeout(abort, this.policy.softTimeout);
     try {
       return await handler();
@@ -338,12 +343,15 @@ export class RunningJob implements Job<unknown> {
           route: "nack",
           fields: `,"snooze":true,"delay_ms":${error.after}`,
           isSnoozed: true,
+          isTimedOut: this.#isTimedOut,
           log: `is snoozed for ${error.after / 1000} s`,
         };
       }
       const isPlanned = error instanceof Retry && error.cause === undefined;
       await signalsAreKnown();
-      return failure(this.policy, this.message, isPlanned ? error.message : inspect(error), error);
+      const outcome = failure(this.policy, this.message, isPlanned ? error.message : inspect(error), error);
+      outcome.isTimedOut = this.#isTimedOut;
+      return outcome;
     }
   }
 

@@ -48,7 +48,7 @@ class Child {
   phase: "loading" | "serving" | "retiring" = "loading";
   started = 0;
   isKilled = false;
-  /** A job has stopped on request, but the programs that it started may not have. */
+  /** A job has stopped on request or at its soft timeout, but the programs that it started may not have. */
   hasLeftovers = false;
   stuckSince = Infinity;
   killAt = performance.now() + LOAD_MS;
@@ -307,10 +307,12 @@ export class Pool implements Runner {
   #finish(child: Child, job: HeldJob, outcome: Outcome, ms: number): void {
     // This sets job.policy, which the reporter needs to fail the job if the gateway rejects its result or follow-ups.
     if (outcome.result || outcome.followUps) this.#policy(job);
-    if (outcome.route !== "release") return this.worker?.finish(job, outcome, ms);
-    // The job has stopped on request.
-    child.hasLeftovers ||= hasPrograms(child.process.pid ?? NaN);
-    if (child.hasLeftovers) child.phase = "retiring";
+    const isStopped = outcome.route === "release"; // on request
+    if (isStopped || outcome.isTimedOut) {
+      child.hasLeftovers ||= hasPrograms(child.process.pid ?? NaN);
+      if (child.hasLeftovers) child.phase = "retiring";
+    }
+    if (!isStopped) return this.worker?.finish(job, outcome, ms);
     this.worker?.finish(job, failure(this.#policy(job), job.message, `The job ${job.stop?.reason}`), ms);
   }
 

@@ -109,12 +109,17 @@ class Outcome(NamedTuple):
     reason: str = ""  # of a nack, as JSON
     has_reasons: bool = False  # whether `reason` was moved to each Job._reason, so that the jobs can share a request
     is_exhausted: bool = False  # whether the job is dead-lettered because its task has no attempt left
+    is_timed_out: bool = False  # a nack after the soft timeout has fired
 
     def end(self) -> str | None:
         """How the job's run has ended, if it counts as one."""
         if self.route == "nack" and not self.is_declined:
             return "snoozed" if self.is_snoozed else "failed"
         return "succeeded" if self.route == "ack" else None
+
+    def may_leave_programs(self) -> bool:
+        """Whether the handler was told to stop. The programs that it started may then still be running."""
+        return self.is_timed_out or self == RELEASE
 
 
 ACK, RELEASE = Outcome("ack"), Outcome("release")
@@ -158,6 +163,7 @@ class Job:
     _async_task: JobTask | None = None  # if it has an async hook
     _handler_variables: dict[contextvars.ContextVar[Any], tuple[Any, Any]] | None = None  # see hooks.isolate
     _is_finished = _is_logged = _is_cancelled = False
+    _is_timed_out = False  # its soft timeout has fired
     _is_excused = _is_isolated = False  # it ran in a shared process that ended; it must not share the next one
     _stop_time = math.inf  # when it was asked to stop
     _extended_until: Callable[[], float] = float
@@ -295,9 +301,11 @@ class Job:
             return self._success()
         if isinstance(error := sole_error(error), Snooze):
             log.info("Job %s is snoozed for %g s", self, error.after_ms / 1000)
-            return Outcome("nack", f',"snooze":true,"delay_ms":{error.after_ms}', is_snoozed=True)
-        is_deliberate = isinstance(error, Retry | PermanentFailure | UnknownTask)
-        return self._failure(error)._replace(is_excusable=not is_deliberate and is_from_stop(error))
+            outcome = Outcome("nack", f',"snooze":true,"delay_ms":{error.after_ms}', is_snoozed=True)
+        else:
+            is_deliberate = isinstance(error, Retry | PermanentFailure | UnknownTask)
+            outcome = self._failure(error)._replace(is_excusable=not is_deliberate and is_from_stop(error))
+        return outcome._replace(is_timed_out=self._is_timed_out)
 
     def _success(self) -> Outcome:
         if self._chained:
@@ -360,8 +368,12 @@ class Process:
     loop: asyncio.AbstractEventLoop | None = None  # instead, if the child runs several jobs at once
 
 
+def running_job() -> Job | None:
+    return current.get() or Process.job
+
+
 def current_job() -> Job:
     """Returns the job that the caller is running."""
-    if job := current.get() or Process.job:
+    if job := running_job():
         return job
     raise Error("No job is running here. Use send instead of chain outside of a handler")

@@ -23,6 +23,7 @@ from typing import Any, ClassVar
 
 from .._base.errors import SoftTimeout
 from .._base.log import log
+from .job import running_job
 
 GRACE_SECONDS = 0.2  # for an exception or a cancellation to take effect by itself
 LINKS = ("cr_frame", "cr_await"), ("ag_frame", "ag_await"), ("gi_frame", "gi_yieldfrom")
@@ -137,6 +138,11 @@ class JobThread:
     def __init__(self) -> None:
         self.lock, self._id = threading.Lock(), threading.get_ident()
         self._signal = Signal.handled() if sys.platform == "linux" and self._id == threading.main_thread().ident else 0
+        self._job = running_job()
+
+    def note_timeout(self) -> None:
+        if self._job:
+            self._job._is_timed_out = True
 
     def frames(self) -> Iterator[types.FrameType]:
         frame = sys._current_frames().get(self._id)
@@ -157,6 +163,7 @@ class JobThread:
             query = self.query()
             if not condition():
                 return
+            self.note_timeout()
             if self._signal:
                 Signal.conditions.append((self, condition))
                 return signal.pthread_kill(self._id, self._signal)
@@ -244,6 +251,7 @@ async def wait(value: Awaitable[Any], deadline: float, thread: JobThread) -> Any
 
     def interrupt() -> None:
         nonlocal is_due
+        thread.note_timeout()
         is_due = task.cancel()
         interrupt_abandoned_call(thread)
 

@@ -265,9 +265,10 @@ class SharingSupervisor(Supervisor):
 
     def _end(self, shared: SharedChild, place: Place, outcome: Outcome, is_large: bool) -> None:
         pid = shared.child.process.pid
-        if outcome == RELEASE:  # it has stopped on request, but the programs that it started may not have
-            outcome = RELEASE if place.job.cancelled else self._timed_out(place.job)
+        if outcome.may_leave_programs():
             shared.has_leftovers = shared.has_leftovers or has_programs(pid)
+        if outcome == RELEASE and not place.job.cancelled:
+            outcome = self._timed_out(place.job)
         if is_large and shared.state is State.SERVING:
             log.info("Process %d uses more than --max-memory, and is replaced", pid)
         with self._lock:

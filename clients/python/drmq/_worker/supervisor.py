@@ -340,8 +340,8 @@ class Supervisor(LeaseHolder):
         how = ""
         if ending is not Ending.REPORTED:
             how = child.kill(1 if ending is Ending.DIED else 0)
-        elif RELEASE in job_list.outcomes.values() and has_programs(child.process.pid):
-            child.kill()  # a cancelled job has stopped, but the programs that it started may not have
+        elif any(map(Outcome.may_leave_programs, job_list.outcomes.values())) and has_programs(child.process.pid):
+            child.kill()  # no job is running in it
 
         if job := self._collect(job_list, is_over=True):
             outcome = self._unfinished(job_list, job, ending, how)
