@@ -80,7 +80,8 @@ test("a handler that does not finish its work is no success", async (t) => {
 test("a value arrives as it is, or its send fails", async (t) => {
   const [queue, stop] = [new Queue("values"), new AbortController()];
   const error = Object.assign(new Error("lost"), { code: 1 });
-  for (const value of [new Set([1]), new Map(), error, Promise.resolve(), /a/, NaN, -Infinity, new Date(NaN)]) {
+  const lost = [new Set([1]), new Map(), error, Promise.resolve(), /a/, NaN, -Infinity, new Date(NaN)];
+  for (const value of [...lost, Buffer.of(1), Float32Array.of(1.5), () => 1, Symbol("s")]) {
     await assert.rejects(queue.send(value), /cannot be written as JSON/);
     await assert.rejects(queue.send([{ tags: value }]), /in the field "tags" cannot be written as JSON/);
   }

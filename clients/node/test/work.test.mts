@@ -184,6 +184,7 @@ describe("a Queue", { concurrency: 4 }, () => {
       first,
       async (job) => {
         assert.throws(() => job.progress({ message: "ü".repeat(600) }), /limit is 1024/);
+        assert.throws(() => job.progress({ preview: Buffer.of(1) }), /Buffer in the field "preview".*Base64/);
         job.progress({ done: 1 });
         await until(async () => (await sent.status()).progress);
         job.chain(second, job.headers.a, { headers: { c: "d" } });

@@ -116,14 +116,20 @@ export function encode(value: unknown, replacer?: typeof exactly): string {
 // TypeScript has no declarations of these functions.
 const { rawJSON, isRawJSON } = JSON as unknown as { rawJSON(text: string): object; isRawJSON(value: object): boolean };
 
-/** Returns the class of an object whose content JSON would omit. */
+/** Returns the class of an object whose content JSON would omit, or would write with a field for each element. */
 function lostClass(value: object): string | undefined {
   const tag = Object.prototype.toString.call(value).slice(8, -1);
   if (tag === "Object" || tag === "Array" || types.isBoxedPrimitive(value) || isRawJSON(value)) return undefined;
+  if (ArrayBuffer.isView(value)) return tag;
   return ["Map", "Set", "Error"].includes(tag) || Object.keys(value).length === 0 ? tag : undefined;
 }
 
 const isLargeInteger = (value: unknown): value is number => Number.isInteger(value) && !Number.isSafeInteger(value);
+
+function adviceFor(value: unknown): string {
+  if (ArrayBuffer.isView(value)) return "Convert it to an array, or to a string such as Base64";
+  return typeof value === "function" ? "Leave it out" : "Convert it to an array, a plain object or a string";
+}
 
 function exactly(this: Record<string, unknown>, key: string, value: unknown): unknown {
   if (typeof value === "bigint") return rawJSON(String(value));
@@ -132,16 +138,17 @@ function exactly(this: Record<string, unknown>, key: string, value: unknown): un
   let lost;
   if (typeof value === "number") lost = Number.isFinite(value) ? undefined : String(value);
   else if (value === null) lost = isDate(this[key]) ? "Invalid Date" : undefined;
-  else if (typeof value === "object") lost = lostClass(value);
+  else if (typeof value === "function" || typeof value === "symbol") lost = `A ${typeof value}`;
+  else if (typeof value === "object") lost = Buffer.isBuffer(this[key]) ? "Buffer" : lostClass(value);
   if (lost === undefined) return value;
   const place = key ? ` in the field ${encode(key)}` : "";
-  throw new TypeError(`${lost}${place} cannot be written as JSON. Convert it to an array, a plain object or a string`);
+  throw new TypeError(`${lost}${place} cannot be written as JSON. ${adviceFor(this[key])}`);
 }
 
 /** Whether `exactly` would change nothing. This check is several times as fast as JSON.stringify with a replacer. */
 function isPlain(value: unknown, depth: number): boolean {
   if (typeof value === "number") return Math.abs(value) <= Number.MAX_SAFE_INTEGER;
-  if (typeof value !== "object") return typeof value !== "bigint" && typeof value !== "function";
+  if (typeof value !== "object") return typeof value === "string" || typeof value === "boolean" || value === undefined;
   if (value === null) return true;
   if (depth > 200 || "toJSON" in value || Symbol.toStringTag in value) return false;
   if (Array.isArray(value)) return value.every((item) => isPlain(item, depth + 1));
@@ -154,7 +161,7 @@ function isPlain(value: unknown, depth: number): boolean {
   return !isEmpty || !lostClass(value);
 }
 
-/** Like `encode`, for the data or the result of a job. It rejects a value whose content would be lost. */
+/** Like `encode`, for the data, the result or the progress of a job. It rejects a value whose content would be lost. */
 export const encodeData = (value: unknown): string => encode(value, isPlain(value, 0) ? undefined : exactly);
 
 const LARGE_INTEGER = /(?:^|[:,[\s-])(?:9|\d\d)\d{15}/;

@@ -268,7 +268,7 @@ export class RunningJob implements Job<unknown> {
   }
 
   readonly progress = (progress: Progress): void => {
-    const text = encode(progress);
+    const text = encodeData(progress);
     const size = Buffer.byteLength(text);
     if (size > PROGRESS_BYTES_MAX) {
       throw new RangeError(`The progress has ${size} bytes, and the limit is ${PROGRESS_BYTES_MAX}`);

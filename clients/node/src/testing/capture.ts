@@ -231,8 +231,9 @@ class Capture {
     const check = job.progress; // it reports only now and then
     const progress = (report: Progress) => {
       check(report);
-      this.progress.push(JSON.parse(encode(report)));
-      if (entry?.running) entry.running.progress = encode(report);
+      const text = encodeData(report);
+      this.progress.push(parseData(text) as Progress);
+      if (entry?.running) entry.running.progress = text;
     };
     return Object.assign(job, { progress });
   }
