@@ -191,12 +191,17 @@ overwrite() {
         cluster_start 1
         drmq-send work job
         NOTIFY_SOCKET='' start_gateway
-        for delay in 0 0 0 0 0 0 0 3600000; do
-                http POST "$queue/receive" -d '{"wait_ms":30000,"lease_ms":600000}'
-                replies 200 '.messages[0].attempt == 1'
-                job=$(jq -r '.messages[0] | "\(.partition):\(.offset)"' "$reply")
-                http POST "$queue/nack" -H 'Drmq-Decline: 1' -d "$(jq -c "{lease: .messages[0].lease, delay_ms: $delay}" "$reply")"
+        # One less than DECLINES_REPORTED. The loop starts only curl, so that it stays quick.
+        for _ in {1..27}; do
+                lease=$(curl -fsS --noproxy '*' -m 40 -d '{"wait_ms":30000,"lease_ms":600000}' "$url$queue/receive")
+                lease=${lease##*\"lease\":\"}
+                lease=${lease%%\"*}
+                curl -fsS --noproxy '*' -m 40 -o /dev/null -H 'Drmq-Decline: 1' -d "{\"lease\":\"$lease\",\"delay_ms\":1}" "$url$queue/nack"
         done
+        http POST "$queue/receive" -d '{"wait_ms":30000,"lease_ms":600000}'
+        replies 200 '.messages[0] | .attempt == 1 and .delivery == 28'
+        job=$(jq -r '.messages[0] | "\(.partition):\(.offset)"' "$reply")
+        http POST "$queue/nack" -H 'Drmq-Decline: 1' -d "$(jq -c '{lease: .messages[0].lease, delay_ms: 3600000}' "$reply")"
         in_tools task-unknown 'jobs wait for a worker that knows their task'
         in_node task-unknown 'jobs wait for a worker that knows their task'
         run -1 drmqctl status

@@ -140,7 +140,7 @@ describe("tasks", { concurrency: 4 }, () => {
     const plain = new Queue("retry");
     await assert.rejects((await plain.send([1], keep)).result(wait), /not of the form/);
     const newer = await plain.send({ task: "newer" });
-    await worker.says(/left to another worker, and is due again in [\d.]+ s: This worker has no task "newer"/);
+    await worker.says(/left to another worker, and is due again in 1 s: This worker has no task "newer"/);
     await until(async () => /has no task/.test((await newer.status()).error ?? ""));
     assert.equal((await newer.status()).attempt, 1);
   });

@@ -19,6 +19,7 @@ import pytest
 
 import drmq
 import shop
+from drmq._jobs.job import decline_delay_ms
 from drmq.testing import TemporaryNode
 from support import WAIT, ctl, until, values
 
@@ -81,7 +82,7 @@ def test_values_keep_their_types_and_jobs_stay_json(app: drmq.App) -> None:
         app.task(name="echo")(lambda: None)
 
 
-def test_an_unknown_task_waits_for_a_newer_worker(app: drmq.App) -> None:
+def test_an_unknown_task_waits_for_a_newer_worker(app: drmq.App, caplog: pytest.LogCaptureFixture) -> None:
     new = app.task(name="new", attempts=1, keep_result="1h")(lambda: drmq.current_job().attempt)
     unknown, malformed = new.send(), drmq.Queue("tasks").send([1])
     with shop.app.worker("tasks"):
@@ -91,6 +92,8 @@ def test_an_unknown_task_waits_for_a_newer_worker(app: drmq.App) -> None:
             malformed.result(WAIT)
     with app.worker():
         assert unknown.result(WAIT) == 1
+    assert "is left to another worker, and is due again in 1 s" in caplog.text
+    assert [decline_delay_ms(delivery) for delivery in (20, 21, 25, 26, 2**32)] == [1000, 2000, 32_000, 60_000, 60_000]
 
 
 def test_a_busy_queue_does_not_starve_another(app: drmq.App) -> None:

@@ -1137,6 +1137,20 @@ TEST(a_declined_job_keeps_its_attempts_and_its_key_and_is_reported) {
         }
 }
 
+TEST(a_snoozed_job_is_never_reported_as_unknown) {
+        _cleanup_(log_done) struct log l;
+
+        log_init_fair(&l);
+        produce(&l, 2, 0, 0);
+        start_group(&l, 2, 1);
+        admit_keys(&l, 0, 1);
+        for (unsigned i = 1; i <= DECLINES_REPORTED; i++) {
+                settle(&l, 0, OUTCOME_SNOOZE, 100);
+                ASSERT_EQ(l.state->groups.n_unknown, 0);
+                tick(&l, 100);
+        }
+}
+
 /* ---- Fair turns ---- */
 
 static void log_init_turns(struct log *l, uint32_t per_key) {

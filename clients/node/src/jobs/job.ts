@@ -23,7 +23,8 @@ import type { Headers } from "./trace.js";
 export const RESULT_BYTES_MAX = 200_000;
 const PROGRESS_BYTES_MAX = 1024;
 const PROGRESS_MS = 100;
-export const DECLINE_MS_MAX = 60_000;
+const DECLINE_MS_MAX = 60_000;
+const QUICK_DECLINES = 20; // the broker's DECLINES_REPORTED depends on it
 
 /** @internal */
 export const CLIENT = Symbol("client");
@@ -142,8 +143,13 @@ export type Performer = {
 /** This worker cannot run the job, but a newer one may. */
 export class UnknownTask extends DrmqError {}
 
+/** The delay doubles only late, because a job can return to an old worker many times before it reaches a new one. */
+export function declineDelay(delivery: number): number {
+  return Math.min(1000 * 2 ** Math.max(0, delivery - QUICK_DECLINES), DECLINE_MS_MAX);
+}
+
 function decline({ delivery }: Message, { message }: UnknownTask): Outcome {
-  const delay_ms = Math.min(1000 * 2 ** delivery, DECLINE_MS_MAX);
+  const delay_ms = declineDelay(delivery);
   return {
     route: "nack",
     fields: `,"delay_ms":${delay_ms}`,

@@ -9,7 +9,7 @@ import { DrmqError, GatewayError } from "../base/errors.js";
 import { type Address, type Call, Gateway, POLL_MS, RESPONSE_MS, backoff } from "../base/gateway.js";
 import { encode } from "../base/values.js";
 import type { Template } from "../jobs/client.js";
-import { DECLINE_MS_MAX, type Message } from "../jobs/job.js";
+import { type Message, declineDelay } from "../jobs/job.js";
 import { type Letter, callbacksFor } from "./dead.js";
 import type { Received } from "./leases.js";
 import type { Source } from "./worker.js";
@@ -180,7 +180,7 @@ export class LetterReader {
         : this.#acknowledge(message));
     } catch (error) {
       if (!(error instanceof DrmqError) || (error instanceof GatewayError && !error.status)) throw error;
-      const delay_ms = Math.min(1000 * 2 ** message.delivery, DECLINE_MS_MAX);
+      const delay_ms = declineDelay(message.delivery);
       const reason = Buffer.from(error.message).toString("utf8", 0, 1020);
       this.options.log(
         `Cannot send onDead for letter ${message.partition}:${message.offset} of ${this.#topic}, ` +

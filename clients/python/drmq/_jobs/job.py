@@ -36,6 +36,7 @@ RESULT_BYTES_MAX = 200_000
 PROGRESS_BYTES_MAX = REASON_BYTES_MAX = 1024
 FOLLOW_UPS_MAX = 10_000
 DECLINE_MS_MAX = 60_000
+QUICK_DECLINES = 20  # the broker's DECLINES_REPORTED depends on it
 CHECK_SECONDS = 0.2  # how soon a coroutine notices that its job is cancelled
 JITTER = (0.9, 0.95, 1, 1.05, 1.1)  # few steps, so that jobs which fail together still share requests
 NAME_MAX = 255  # of a task in the log and the history
@@ -317,7 +318,7 @@ class Job:
         if isinstance(error, CancelledJob):
             log.info("Job %s is cancelled, because %s", self, error)
             return RELEASE
-        delay_ms = min(1000 << min(self.delivery, 20), DECLINE_MS_MAX)
+        delay_ms = decline_delay_ms(self.delivery)
         log.warning("Job %s is left to another worker, and is due again in %g s: %s", self, delay_ms / 1000, error)
         return Outcome("nack", f',"delay_ms":{delay_ms}', is_declined=True, reason=reason_json(str(error)))
 
@@ -348,6 +349,12 @@ class Job:
 
 class TaskJob(Job):
     _is_task = True
+
+
+def decline_delay_ms(delivery: int) -> int:
+    """The delay doubles only late, because a job can return to an old worker many times before it reaches a new one."""
+    doublings = max(0, delivery - QUICK_DECLINES)
+    return min(1000 << min(doublings, 20), DECLINE_MS_MAX)
 
 
 def encode_result(value: object, pack: Callable[[object], object]) -> tuple[str, str]:

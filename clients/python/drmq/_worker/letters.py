@@ -18,7 +18,7 @@ from .._base.errors import GatewayError
 from .._base.gateway import POLL_SECONDS, RESPONSE_SECONDS, Gateway, backoff
 from .._base.log import log
 from .._base.values import PARENT_HEADER, SUMMARY_HEADER, encode
-from .._jobs.job import DECLINE_MS_MAX, NAME_MAX, TaskJob, reason_json
+from .._jobs.job import NAME_MAX, TaskJob, decline_delay_ms, reason_json
 
 DEAD_TYPE = "drmq.dead"
 RUN_NAME = "drmq.on_dead"  # in the history, where the letter would otherwise count as a success of its task
@@ -225,7 +225,7 @@ class LetterReader:
         except (GatewayError, LookupError) as error:
             if isinstance(error, GatewayError) and not error.status:
                 raise
-            delay_ms = min(1000 << min(message["delivery"], 20), DECLINE_MS_MAX)
+            delay_ms = decline_delay_ms(message["delivery"])
             text = "Cannot send on_dead for letter %d:%d of %s, which is due again in %g s: %s"
             log.warning(text, message["partition"], message["offset"], self._topic, delay_ms / 1000, error)
             fields = f'"reason":{reason_json(str(error))},"delay_ms":{delay_ms}'

@@ -18,8 +18,9 @@
 
 #include "state/groups/group.h"
 
-/* A job is reported as unknown once this many of its deliveries have not been attempts, and the last was declined. */
-#define DECLINES_REPORTED 8u
+/* A job is reported as unknown once this many of its deliveries have not been attempts, and the last was declined.
+ * With the delays of the job libraries, that takes about three minutes. */
+#define DECLINES_REPORTED 28u
 
 bool lease_awaits_start(const struct lease *l);
 /* Returns the number of attempts that have failed. */
