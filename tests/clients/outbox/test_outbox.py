@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The cases of the outbox. Each names the setups that it runs in: a library's forwarder, and a database.
 
-outbox.bats sets $NODE_APP to the compiled echo.mts.
+outbox.bash sets $NODE_APP to the compiled echo.mts.
 """
 import asyncio
 import concurrent.futures
