@@ -425,7 +425,7 @@ static void shard_apply_one(struct shard *s, const struct entry *e, uint64_t tic
         if (s->events->on_groups &&
             (kind == ENTRY_GROUP || !list_is_empty(&s->state->groups.assigned) ||
              !list_is_empty(&s->state->groups.changed) ||
-             !list_is_empty(&s->state->groups.trimmed) ||
+             !list_is_empty(&s->state->groups.trimmed) || s->state->groups.delays.trimmed_id != 0 ||
              !list_is_empty(&s->state->groups.unread) || s->state->groups.delays.n_pending > 0 ||
              s->state->groups.pools.due_ms != INT64_MAX))
                 s->events->on_groups(s->userdata, s);
