@@ -485,8 +485,8 @@ static void write_restored(struct io *io, const struct cluster *c, struct byte_w
                 cluster_write_setting(w, RESTORED_KEY, time_ms);
 }
 
-/* A running member would continue from its own offset, and skip the new messages that get the lost
- * offsets. A member that has to join again starts from the committed offset. */
+/* A Kafka member does not notice the new cluster id, and would skip the new messages that get the
+ * lost offsets. A member that has to join again starts from the committed offset. */
 static int remove_members(struct io *io, const char *path, const struct state *metadata) {
         struct map_node *n = map_first(&metadata->ordered.by_name);
         int r = 0;
@@ -497,7 +497,7 @@ static int remove_members(struct io *io, const char *path, const struct state *m
                 for (; n && r >= 0 && w.size < REMOVALS_BYTES; n = map_next(n))
                         r = ordered_write_removal(&w,
                                                   CONTAINER_OF(n, struct ordered_group, by_name));
-                if (r >= 0)
+                if (r >= 0 && w.size > 0)
                         r = recover_append(io, path, /* number= */ 0, metadata->time_ms, &w);
         }
         return r;

@@ -10,7 +10,7 @@
  * there, never less. What is missing are entries that the others had and this node had not: a
  * minority may be behind.
  *
- * First, shard 0 gets entries that remove the members of all ordered groups, including Kafka groups.
+ * First, shard 0 gets entries that remove the members of Kafka groups.
  * Then each shard gets entries at its end, synced, data shards first:
  *     a membership: this node alone, in a term of its own
  *     shard 0: the other nodes are removed, each shard is on this node; those of which it has no

@@ -155,14 +155,19 @@ static size_t count_ordered_groups(struct sim_disk *disk) {
 }
 
 /* A member that stayed would skip the messages that get the lost offsets. */
-TEST(no_member_of_an_ordered_or_classic_group_is_kept) {
+TEST(only_the_members_of_kafka_groups_are_removed) {
         _cleanup_(byte_writer_done) struct byte_writer w = {}, classic = {};
         const struct ordered_member member = { .name = (char *) "c", .session_ms = 10000 };
         struct node_identity before, after;
         struct sim_disk *disk = make_disk(1, &before);
 
         ordered_write_join(&w, "ordered", "a", 10000, nullptr, 0);
-        ordered_write_join(&w, "ordered", "b", 10000, nullptr, 0);
+        ordered_write_join(&w, "kafka", "b", 10000, nullptr, 0);
+        byte_writer_u8(&w, ADMIN_ORDERED);
+        byte_writer_u8(&w, ORDERED_OP_DETAILS);
+        byte_writer_string(&w, "kafka");
+        byte_writer_string(&w, "b");
+        byte_writer_string(&w, "details");
         byte_writer_string(&classic, "details");
         byte_writer_uleb(&classic, 1); /* members */
         ordered_write_member(&classic, &member);
@@ -170,10 +175,10 @@ TEST(no_member_of_an_ordered_or_classic_group_is_kept) {
         ordered_write_op(&w, ORDERED_OP_REPLACE, "classic", "", 5);
         byte_writer_blob(&w, classic.data, classic.size);
         ASSERT_OK(recover_append(sim_disk_io(disk), DIR, 0, 1000, &w));
-        ASSERT_EQ(count_ordered_groups(disk), 2);
+        ASSERT_EQ(count_ordered_groups(disk), 3);
 
         ASSERT_OK(recover_it(disk, &after));
-        ASSERT_EQ(count_ordered_groups(disk), 0);
+        ASSERT_EQ(count_ordered_groups(disk), 1);
         assert_alone(disk, &after);
 }
 

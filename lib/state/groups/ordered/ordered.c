@@ -314,7 +314,8 @@ int ordered_write_removal(struct byte_writer *w, const struct ordered_group *g) 
         MAP_FOREACH(&g->members, n) {
                 const struct ordered_member *m = CONTAINER_OF(n, struct ordered_member, by_name);
 
-                ordered_write_op(w, ORDERED_OP_LEAVE, g->name, m->name, g->generation);
+                if (m->details.size > 0)
+                        ordered_write_op(w, ORDERED_OP_LEAVE, g->name, m->name, g->generation);
         }
         return byte_writer_result(w);
 }

@@ -162,7 +162,7 @@ void ordered_write_op(struct byte_writer *w,
                       uint64_t number);
 /* Writes a member as in a checkpoint. Only the fields that are stored need to be set. */
 void ordered_write_member(struct byte_writer *w, const struct ordered_member *m);
-/* Writes the operations that remove all members of @g. Return: 0; as byte_writer_result(). */
+/* Writes the operations that remove the Kafka members of @g. Return: as byte_writer_result(). */
 int ordered_write_removal(struct byte_writer *w, const struct ordered_group *g);
 
 /* For state.c. Return: 0; -EBADMSG; -ENOMEM. */
