@@ -305,6 +305,11 @@ struct waiting {
         int64_t due_ms; /* WAITING_DELAYED, and retries (state/groups/dispatch/retry-order.h); else 0 */
 };
 
+/* Takes NULL. */
+static inline bool waiting_is_snoozed(const struct waiting *w) {
+        return w && w->is_declined && w->is_snoozed;
+}
+
 /* Messages that retention removed before a group had finished them: n of the offsets from first to last. */
 struct group_removed {
         uint64_t n, first, last;

@@ -12,6 +12,7 @@
 #include "drmqd/core/shard/cleaner/cleaner-plan.h"
 #include "drmqd/core/shard/shard.h"
 #include "log/ends.h"
+#include "state/groups/leases/snoozes.h"
 
 /* Of one entry, so that applying it is a short step. */
 #define PARTITIONS_PER_ENTRY 8192u
@@ -365,11 +366,15 @@ static uint64_t before_transactions(const struct state *state,
         return MIN(index, to_index);
 }
 
+static bool may_have_delays(const struct state *s) {
+        return s->groups.delays.is_enabled || snoozes_are_used(s);
+}
+
 static void retention_look(struct retention *r) {
         _cleanup_(mem_freep) struct retention_segment *segments = NULL;
         struct retention_limits limits = r->limits;
         struct shard *s = r->shard;
-        const bool has_max_age = limits.max_age_usec > 0 && !delays_may_keep(s->state); /* I6 */
+        const bool has_max_age = limits.max_age_usec > 0 && !may_have_delays(s->state); /* I6 */
         uint64_t open_bytes, to_index, wanted_index;
         bool wants_checkpoint;
         size_t n, n_kept;

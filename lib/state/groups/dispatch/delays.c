@@ -3,7 +3,6 @@
 
 #include "base/alloc.h"
 #include "state/groups/group-internal.h"
-#include "state/groups/leases/snoozes.h"
 #include "state/state.h"
 
 struct delayed_batch {
@@ -114,10 +113,6 @@ static void note_due(const struct groups *gs, struct partition *p, uint64_t offs
 void delays_on_ready(const struct group *g, const struct waiting *w) {
         if (is_postponed(g, w))
                 note_due(g->groups, g->partition, w->first);
-}
-
-bool delays_may_keep(const struct state *s) {
-        return s->groups.delays.is_enabled || snoozes_are_used(s);
 }
 
 static uint64_t group_first_postponed(const struct group *g, uint64_t end) {

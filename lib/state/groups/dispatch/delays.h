@@ -56,8 +56,6 @@ uint64_t group_n_pending(struct group *g);
 
 /* For retention by age, which keeps delayed and snoozed messages until after they are due. */
 
-/* Whether the shard may have such messages. */
-bool delays_may_keep(const struct state *s);
 /* Returns the first offset below @end whose delay or snooze has not ended, or else @end. Cancelled
  * jobs do not count. */
 uint64_t delays_first_waiting(const struct groups *gs, const struct partition *p, uint64_t end);

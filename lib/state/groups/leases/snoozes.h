@@ -14,11 +14,6 @@
 
 #include "state/groups/group.h"
 
-/* Takes NULL. */
-static inline bool waiting_is_snoozed(const struct waiting *w) {
-        return w && w->is_declined && w->is_snoozed;
-}
-
 /* Whether reports show a delayed run as a retry. */
 static inline bool waiting_has_failed(const struct waiting *w) {
         return w->n_failures > 0 && !waiting_is_snoozed(w);
