@@ -558,6 +558,7 @@ class Groups:
             self.guess = name
         self.add(name)
         self.joined.add(name)
+        self.hand_over()
 
     def declare(self, name: str, may_write: bool = True, is_sender: bool = False) -> str | None:
         """Returns the group that a warning must name, because it decides instead."""
