@@ -98,12 +98,14 @@ static bool take_id_result(struct sender *s, bool may_wait) {
         if (result.duplicate == DRMQ_DUPLICATE_DIFFERENT &&
             s->n_different++ < DIFFERENT_SHOWN_MAX) {
                 progress_clear(&s->progress);
-                log_warning("Id '%s' was already used for different content, at offset %" PRIu64
-                            " of %s/%" PRIu32 ". That message is kept",
-                            result.id,
-                            result.offset,
-                            result.topic,
-                            result.partition);
+                log_warning(
+                        "Id '%s' was already used for different content, at offset %" PRIu64
+                        " of %s/%" PRIu32
+                        ". That message is kept. Users share ids unless the topic has --dedup-scope user",
+                        result.id,
+                        result.offset,
+                        result.topic,
+                        result.partition);
         }
         return true;
 }

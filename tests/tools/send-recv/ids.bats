@@ -43,6 +43,7 @@ window_is() { drmqctl dedup --json 2>/dev/null | jq -e "$1" >/dev/null; }
         run_timeout drmq-send "$topic" --id $'a\e[2J' second
         expect 0
         says 'already used for different content, at offset 0'
+        says 'unless the topic has --dedup-scope user'
         [[ $stderr != *$'\e'* ]]
         drmq-send "$topic-other" --id $'a\e[2J' third
         [ "$(drmq-recv "$topic" "$topic-other" -e | sort | xargs)" = "first third" ]
