@@ -38,7 +38,7 @@ struct sender {
         uint64_t n_consumed; /* of the whole that the progress goes up to */
         bool has_warned_of_cr;
         bool has_split_key;  /* -K has found its separator */
-        uint64_t n_unsplit;  /* the messages before that */
+        uint64_t n_unsplit;  /* the messages that were read before -K found it */
         bool is_waiting;     /* for a leader */
         usec_t refused_usec; /* a node last had no space; 0: never */
         int error;           /* of the first delivery that failed; 0: none */

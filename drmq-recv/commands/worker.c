@@ -638,7 +638,7 @@ static struct run_text last_error_line(const struct job *j) {
         return (struct run_text){ text + begin, end - begin };
 }
 
-/* Lets the other jobs overtake this one, with the delays that task workers use for an unknown task. */
+/* Lets the other jobs overtake this one. The delay doubles with each delivery, up to a minute. */
 static int decline(struct worker *w, struct job *j) {
         const unsigned exponent = MIN(j->lease.delivery, 20U);
         const usec_t usec = MIN(USEC_PER_SEC << exponent, DECLINE_USEC_MAX);

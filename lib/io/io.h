@@ -363,9 +363,9 @@ void io_stream_recall(struct io_stream *s);
  * read may be lost to it. */
 struct io_stream *io_stream_close(struct io_stream *s);
 
-/* For implementations: while the clocks of a thread are held, io_now() and io_wall_ms() read them once for each
- * event, as in the simulator. They also advance with each read from a stream, so no input seems older than it is,
- * and with each sync. Jobs always see the current time. */
+/* For implementations: with @is_held, io_now() and io_wall_ms() return cached times in this thread. The cache is
+ * refreshed for each event, as in the simulator, and also after each sync and each read from a stream, so that no
+ * input seems older than it is. Jobs always see the current time. */
 void io_hold_clocks(bool is_held);
 /* For implementations: an event begins. */
 void io_advance_clocks(void);

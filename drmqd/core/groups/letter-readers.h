@@ -6,7 +6,7 @@
 #include "drmqd/core/node/core.h"
 #include "proto/drmq.pb-c.h"
 
-/* Whether the join would change the role of its group on the partition. */
+/* Whether the join would change what the partition records of the group's readers: workers, or watchers. */
 bool letter_reader_is_new(const struct broker *b,
                           const struct shard *s,
                           const Drmq__Proto__GroupJoinRequest *q,

@@ -103,7 +103,7 @@ export class Codec {
     const temporal = encodeTemporal(value);
     if (temporal) return temporal;
     throw new TypeError(
-      `A ${value.constructor.name} cannot be written as JSON. Convert it, or call app.registerType()`,
+      `The type ${value.constructor.name} cannot be written as JSON. Convert it, or call app.registerType()`,
     );
   }
 

@@ -55,8 +55,8 @@ void cleaner_erase_metadata(struct cleaner *c) {
                 c->flush_index = c->erase_index = c->shard->state->index;
 }
 
-/* An older checkpoint that the log does not continue exists only on a follower that relies on a
- * single checkpoint (I4). If a power cut undoes the unlink, the file is removed again. */
+/* Removes the older checkpoint if the log has lost the entries that follow it, which happens only on a follower
+ * that relies on a single checkpoint (I4). If a power cut undoes the unlink, the file is removed again. */
 bool cleaner_drop_checkpoint(struct cleaner *c) {
         struct shard *s = c->shard;
         _cleanup_(mem_freep) char *path = nullptr;
