@@ -12,6 +12,8 @@ WRITER, MANAGER = USERS[0], "mallory"  # the second may alter a topic, but not w
 NAMES = "workers", "billing", "billing", "mail", "mail", "audit"
 CREATORS = "nobody", "sender", "sender", "administrator", "app", "app"
 EXAMPLES, STEPS = 16, 7
+# A declaration replaces a sender's group before that has joined. The random examples rarely do this.
+LATE_JOIN = ("create", "mail", "sender"), ("join", "billing"), ("declare", "billing", WRITER), ("join", "mail")
 
 
 class Example:
@@ -90,6 +92,9 @@ def run(cluster: Cluster, http: Http, seed: int) -> None:
         cluster.admin("acl", "allow", MANAGER, "manage", kind, "*")
     (cluster.directory / MANAGER).write_text(cluster.admin("tokens", "create", MANAGER).strip())
     cluster.await_metadata()
+    example = Example(cluster, http, "deciders")
+    for step in LATE_JOIN:
+        example.do(*step)
     for number in range(EXAMPLES):
         example = Example(cluster, http, f"deciders{number}")
         example.do("create", rng.choice(NAMES), rng.choice(CREATORS))

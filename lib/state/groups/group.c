@@ -16,6 +16,7 @@
 #include "state/operation.h"
 #include "state/groups/timer-clock.h"
 #include "state/groups/jobs/replacements.h"
+#include "state/groups/settings/reserved.h"
 
 struct name_key {
         uint64_t partition_id;
@@ -1139,7 +1140,7 @@ int group_apply_join(struct state *s, struct operation *op) {
         g->flags &= ~(unsigned) GROUP_MIRRORED;
         if (g->is_reserved && is_share)
                 g->flags |= GROUP_NO_BREAKER;
-        g->is_reserved = false;
+        reservation_end(g);
         list_remove(&m->vacant);
         lease_ms =
                 configured(g, GROUP_CONFIGURED_LEASE, is_share, lease_ms, GROUP_LEASE_MS_DEFAULT);
@@ -1442,7 +1443,7 @@ void group_write_change(struct byte_writer *w,
 void group_reset(struct group *g, uint64_t offset) {
         group_clear(g);
         g->flags &= ~(unsigned) GROUP_MIRRORED;
-        g->is_reserved = false;
+        reservation_end(g);
         g->n_resets++;
         g->used_ms = g->groups->entry_ms;
         g->n_recent = g->n_recent_dead = 0;

@@ -2,6 +2,7 @@
 #include "state/groups/settings/reserved.h"
 
 #include "state/groups/group-internal.h"
+#include "state/groups/jobs/roles.h"
 #include "state/groups/jobs/steps.h"
 #include "state/operation.h"
 
@@ -66,6 +67,13 @@ void reservation_cancel(struct state *s, const char *group, uint64_t partition_i
         steps_on_jobs(s, g->partition, 0, OFFSET_MAX);
         group_delete(s, g);
         s->groups.pools.n_changes++; /* the leader then looks at the topic's other partitions */
+}
+
+void reservation_end(struct group *g) {
+        /* The group may become the deciding one, so the leader must check whether a declaration has replaced it. */
+        if (group_yields(g))
+                g->groups->pools.n_changes++;
+        g->is_reserved = false;
 }
 
 int reservation_apply(struct state *s, struct operation *op) {

@@ -41,6 +41,8 @@ void reservation_write(struct byte_writer *w,
 
 /* Deletes the group if it is reserved. */
 void reservation_cancel(struct state *s, const char *group, uint64_t partition_id);
+/* Makes the group an ordinary one, because it is joined or reset. */
+void reservation_end(struct group *g);
 bool reservations_are_used(const struct state *s);
 void reservations_encode(const struct state *s, struct byte_writer *w);
 int reservations_decode(struct state *s, struct byte_reader *b);
