@@ -232,6 +232,13 @@ int incoming_remove(struct io *io, const char *dir) {
 
 /* ---- Putting it into place ---- */
 
+bool install_has_room(struct io *io, const char *dir) {
+        uint64_t free_bytes, total_bytes;
+
+        return io_space(io, dir, &free_bytes, &total_bytes) < 0 ||
+               free_bytes >= 2 * ZERO_STEP_BYTES_MIN;
+}
+
 int install_prepare(struct io *io, const char *dir, bool joins) {
         static const char *const names[] = { REPLACES_NAME, JOINS_NAME };
         _cleanup_(mem_freep) char *incoming = incoming_path(dir);

@@ -107,6 +107,8 @@ uint64_t install_keep_index(const struct store *own);
 /* Removes what was received. Return: 0 also where there is nothing. */
 int incoming_remove(struct io *io, const char *dir);
 
+/* Whether the disk has space for the segment that an installation may have to create. */
+bool install_has_room(struct io *io, const char *dir);
 /* Step 1's end: says what is to be done, synced. */
 [[nodiscard]] int install_prepare(struct io *io, const char *dir, bool joins);
 /* Steps 3 to 6, under an intent with this index and term. Return: 0; -EBADMSG the folder is not what

@@ -84,14 +84,6 @@ static int run_truncate(struct io_job *job) {
                 job->io, j->dir, j->shard, /* tracer= */ NULL, j->from_index, &j->recovered);
 }
 
-/* Whether the file that may have to follow the last one can be made. All else is there, or is cut where it is. */
-static bool has_room(struct io *io, const char *dir) {
-        uint64_t free_bytes, total_bytes;
-
-        return io_space(io, dir, &free_bytes, &total_bytes) < 0 ||
-               free_bytes >= 2 * ZERO_STEP_BYTES_MIN;
-}
-
 /* Up to the intent: whether what was received fits, and whether anything is there for it to join.
  * Return: 0; 1 it is not needed; -EBADMSG; -ESTALE; -ENOSPC. */
 static int check_install(struct truncate_job *j, struct io *io) {
@@ -124,7 +116,7 @@ static int check_install(struct truncate_job *j, struct io *io) {
                         return r < 0 && r != -ENOENT ? r : -ESTALE;
         }
 
-        return has_room(io, j->dir) ? 0 : -ENOSPC;
+        return install_has_room(io, j->dir) ? 0 : -ENOSPC;
 }
 
 static int run_install(struct io_job *job) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Receiving files and verifying them; invariants S1 to S5 are those of ship-sink.h. Not here:
+/* Receiving files and verifying them; invariants S1 to S6 are those of ship-sink.h. Not here:
  * installing them. */
 #include "drmqd/core/repair/ship-sink.h"
 
@@ -87,7 +87,8 @@ struct ship_sink {
         uint64_t keep_index; /* our own store stays up to here */
         uint64_t manifest_bytes, n_corrupt;
         uint64_t n_bytes, done_bytes;
-        uint64_t here_bytes; /* of n_bytes, those left by an earlier transfer */
+        uint64_t here_bytes;  /* of n_bytes, those left by an earlier transfer */
+        uint64_t built_bytes; /* removed by S6; the next attempt needs that space again */
 
         struct row *rows; /* of a sink before this one: those that may still count */
         size_t n_rows, n_rows_allocated, row_i;
@@ -192,40 +193,47 @@ static bool has_room(const struct ship_sink *s, uint64_t n_bytes) {
                free_bytes >= n_bytes + MIN(s->config.reserve_bytes, total_bytes / 8);
 }
 
-/* Makes incoming/, removes what does not belong to what is held, opens "received". */
-static int run_prepare(struct io_job *job) {
-        struct ship_sink *s = CONTAINER_OF(job, struct ship_sink, job);
+/* Removes the files in incoming/ that the leader has not listed, and sets here_bytes. */
+static int remove_unwanted(struct ship_sink *s, uint64_t *ret_freed_bytes) {
         bool has_unlinked = false;
         char **names;
         size_t n;
         int r;
 
-        r = io_mkdir(s->io, s->incoming);
-        if (r < 0 && r != -EEXIST)
-                return r;
         r = io_list(s->io, s->incoming, &names, &n);
         if (r < 0)
                 return r;
+        s->here_bytes = *ret_freed_bytes = 0;
         for (size_t i = 0; i < n && r >= 0; i++) {
                 _cleanup_(mem_freep) char *path = mem_asprintf("%s/%s", s->incoming, names[i]);
+                struct io_stat st;
 
-                if (!path)
-                        r = -ENOMEM;
-                else if (is_wanted(s, path)) {
-                        struct io_stat st;
-
-                        r = io_stat(s->io, path, &st);
-                        if (r >= 0)
-                                s->here_bytes += st.size_bytes;
-                } else {
+                r = path ? io_stat(s->io, path, &st) : -ENOMEM;
+                if (r < 0)
+                        break;
+                if (is_wanted(s, path))
+                        s->here_bytes += st.size_bytes;
+                else {
+                        *ret_freed_bytes += st.n_links == 1 ? st.size_bytes : 0;
                         r = io_unlink(s->io, path);
                         has_unlinked = true;
                 }
         }
         io_names_free(names, n);
         /* A file system may keep the blocks until the unlink is durable. */
-        if (r >= 0 && has_unlinked)
-                r = io_sync_dir(s->io, s->incoming);
+        return r >= 0 && has_unlinked ? io_sync_dir(s->io, s->incoming) : r;
+}
+
+/* Makes incoming/, removes what does not belong to what is held, opens "received". */
+static int run_prepare(struct io_job *job) {
+        struct ship_sink *s = CONTAINER_OF(job, struct ship_sink, job);
+        uint64_t freed_bytes;
+        int r;
+
+        r = io_mkdir(s->io, s->incoming);
+        if (r < 0 && r != -EEXIST)
+                return r;
+        r = remove_unwanted(s, &freed_bytes);
         if (r < 0)
                 return r;
 
@@ -466,6 +474,9 @@ static int finish(struct ship_sink *s) {
                         s->io, s->config.dir, s->config.store, s->keep_index, s->manifest_bytes);
                 if (r < 0)
                         return r;
+                /* The installation would fail too, but it would leave the new store behind (S6). */
+                if (!install_has_room(s->io, s->config.dir))
+                        return -ENOSPC;
         }
 
         s->result.state = TAKE_PTR(state);
@@ -474,8 +485,11 @@ static int finish(struct ship_sink *s) {
 
 static int run_finish(struct io_job *job) {
         struct ship_sink *s = CONTAINER_OF(job, struct ship_sink, job);
+        const int r = finish(s);
 
-        return forget_rows(s, 0, finish(s)); /* which of them it is, nobody knows */
+        if (r == -ENOSPC || r == -EDQUOT)
+                return remove_unwanted(s, &s->built_bytes) ?: r; /* S6 */
+        return forget_rows(s, 0, r); /* which of them it is, nobody knows */
 }
 
 /* ---- The conversation ---- */
@@ -542,7 +556,10 @@ static void close_file(struct ship_sink *s) {
 
 static void on_finished(struct ship_sink *s, int r) {
         if (r < 0) {
-                sink_fail(s, r, "the received files are not a valid log");
+                sink_fail(s,
+                          r,
+                          r == -ENOSPC || r == -EDQUOT ? "installing the received files"
+                                                       : "the received files are not a valid log");
                 return;
         }
         if (s->n_corrupt > 0)
@@ -942,7 +959,7 @@ bool ship_sink_stop(struct ship_sink *s) {
 }
 
 uint64_t ship_sink_left_bytes(const struct ship_sink *s) {
-        return s->n_bytes - MIN(MAX(s->here_bytes, s->done_bytes), s->n_bytes);
+        return s->n_bytes - MIN(MAX(s->here_bytes, s->done_bytes), s->n_bytes) + s->built_bytes;
 }
 
 void ship_sink_progress(const struct ship_sink *s,

@@ -25,6 +25,8 @@
  *  S4  All that a peer says is a number: it is held against its limits before it is used, and names of
  *      files are made from numbers.
  *  S5  A file that is received whole and is bad was so where it came from: it is received again.
+ *  S6  If the received files leave no space to install them, only they stay in incoming/. Copies would take the
+ *      space that the cleaner needs, and links would keep it from freeing the replica's own packs.
  */
 
 #include "base/macro.h"
@@ -103,7 +105,7 @@ DEFINE_CLEANUP(struct ship_sink *, ship_sink_free)
  * that is done, with on_failed() (-ECANCELED), or on_received() where it was the last thing to do.
  */
 bool ship_sink_stop(struct ship_sink *s);
-/* After -ENOSPC: the size of what has yet to be received; 0: not known. */
+/* After -ENOSPC: the size of the files that have yet to be received or built; 0: not known. */
 uint64_t ship_sink_left_bytes(const struct ship_sink *s);
 /* @ret_n_bytes: 0: not known yet. */
 void ship_sink_progress(const struct ship_sink *s, uint64_t *ret_done_bytes, uint64_t *ret_n_bytes);

@@ -93,6 +93,23 @@ static void purge_but(struct scene *x, unsigned n_mib) {
         ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
 }
 
+static void set(struct scene *x, enum policy_setting tag, uint64_t value) {
+        Drmq__Proto__TopicAlterRequest q = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
+        Drmq__Proto__TopicSetting setting = DRMQ__PROTO__TOPIC_SETTING__INIT, *settings = &setting;
+        _cleanup_(broker_client_end) struct broker_client c;
+        _cleanup_(broker_reply_freep) struct broker_reply *r = nullptr;
+
+        connect_to(x, leader(x, SHARD_METADATA), &c);
+        setting.tag = tag;
+        setting.value = value;
+        q.name = (char *) "topic";
+        q.n_setting = 1;
+        q.setting = &settings;
+        r = broker_client_wait(
+                &c, broker_client_send(&c, FRAME_TOPIC_ALTER, &q, nullptr, 0, nullptr, 0));
+        ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
+}
+
 /* The small node comes back with 16 MiB, of which 2 are live, and lacks 14. */
 static void turn_over_in_absence(struct scene *x) {
         produce(x, 16);
@@ -187,6 +204,34 @@ TEST(a_catch_up_ends_while_the_leader_writes_and_purges, .timeout_sec = 120) {
         end_caught_up(&x);
 }
 
+static bool lacks_space(const struct scene *x) {
+        return x->small->broker && ships_missing_bytes(x->small->broker->ships) > 0;
+}
+
+/* The replica's store ends within a pack of the leader, so it copies the last 5 MiB of that pack after the transfer.
+ * With 4 MiB to spare the copy does not fit, and with 6 MiB it leaves too little for the installation. */
+TEST(a_replica_frees_space_if_the_files_fit_but_cannot_be_installed, .timeout_sec = 120) {
+        for (uint64_t spare_bytes = 4 * MIB; spare_bytes <= 6 * MIB; spare_bytes += 2 * MIB) {
+                struct scene x;
+
+                begin_with(&x, 11, 0, 6 * MIB);
+                set(&x, POLICY_RETENTION_MS, 3600 * 1000); /* starts the cleaner */
+                produce(&x, 7);
+                cluster_fixture_run(&x.f, USEC_PER_SEC);
+                cleaner_flush(replica(x.small)->cleaner);
+                cluster_fixture_run(&x.f, 5 * USEC_PER_SEC);
+                sim_server_end(x.small, /* power_cut= */ true, 3600 * USEC_PER_SEC);
+                produce(&x, 8);
+                purge_but(&x, 10);
+                cluster_fixture_run(&x.f, 10 * USEC_PER_SEC);
+                sim_disk_set_capacity(x.small->disk,
+                                      sim_disk_used_bytes(x.small->disk) + 9 * MIB + spare_bytes);
+                sim_server_start(x.small);
+                ASSERT_TRUE(comes_to(&x, lacks_space));
+                end_caught_up(&x);
+        }
+}
+
 static bool is_unpruned(const struct scene *x) {
         return replica(x->small) && shard_log_store(replica(x->small)->log)->pruned_index == 0;
 }
@@ -232,23 +277,6 @@ TEST(nothing_is_pruned_during_an_upgrade, .timeout_sec = 120) {
 }
 
 /* ---- Compacted topics ---- */
-
-static void set(struct scene *x, enum policy_setting tag, uint64_t value) {
-        Drmq__Proto__TopicAlterRequest q = DRMQ__PROTO__TOPIC_ALTER_REQUEST__INIT;
-        Drmq__Proto__TopicSetting setting = DRMQ__PROTO__TOPIC_SETTING__INIT, *settings = &setting;
-        _cleanup_(broker_client_end) struct broker_client c;
-        _cleanup_(broker_reply_freep) struct broker_reply *r = nullptr;
-
-        connect_to(x, leader(x, SHARD_METADATA), &c);
-        setting.tag = tag;
-        setting.value = value;
-        q.name = (char *) "topic";
-        q.n_setting = 1;
-        q.setting = &settings;
-        r = broker_client_wait(
-                &c, broker_client_send(&c, FRAME_TOPIC_ALTER, &q, nullptr, 0, nullptr, 0));
-        ASSERT_EQ(broker_reply_error(r), DRMQ_ERROR_NONE);
-}
 
 /* Overwrites or deletes about this share of the keys, which are scattered. */
 static void update(struct scene *x, unsigned percent, bool deletes) {
