@@ -307,11 +307,11 @@ static void ask(struct ship_room *m, const struct shard *s) {
          * each failed transfer, and only after a first response has let this replica prune its own
          * files. */
         if (m->reports_files && m->has_response) {
-                q.missing_bytes = ship_room_missing_bytes(b, s, m->file_bytes);
+                q.missing_bytes = ship_room_missing_bytes(s, m->file_bytes);
                 m->reports_files = false;
         } else if (m->file_bytes == 0 && ship_room_needed_bytes(m) > 0 &&
                    io_now(b->io) >= m->report_usec) {
-                q.missing_bytes = ship_room_missing_bytes(b, s, ship_room_needed_bytes(m));
+                q.missing_bytes = ship_room_missing_bytes(s, ship_room_needed_bytes(m));
                 m->report_pause_usec =
                         MIN(2 * m->report_pause_usec ?: ASK_AGAIN_USEC, REPORT_USEC_MAX);
                 m->report_usec = usec_add(io_now(b->io), m->report_pause_usec);
@@ -361,19 +361,21 @@ void ship_room_on_attempt(struct ship_room *m) {
         m->is_receiving = true;
 }
 
-uint64_t ship_room_missing_bytes(const struct broker *b, const struct shard *s, uint64_t n_bytes) {
+uint64_t ship_room_missing_bytes(const struct shard *s, uint64_t n_bytes) {
+        struct shard_log_stats stats;
         uint64_t free_bytes, total_bytes;
 
-        if (io_space(b->io, s->dir, &free_bytes, &total_bytes) < 0)
+        if (io_space(s->io, s->dir, &free_bytes, &total_bytes) < 0)
                 return 0;
-        n_bytes += MIN(b->shard_config.reserve_bytes, total_bytes / 8);
+        shard_log_stats(s->log, &stats); /* in a cluster, its reserve may exceed log.reserve */
+        n_bytes += MIN(stats.reserve_bytes, total_bytes / 8);
         return n_bytes - MIN(n_bytes, free_bytes);
 }
 
 bool ship_room_has_come(const struct ship_room *m) {
         const struct shard *s = waiting_shard(m);
 
-        return s && m->file_bytes > 0 && ship_room_missing_bytes(m->broker, s, m->file_bytes) == 0;
+        return s && m->file_bytes > 0 && ship_room_missing_bytes(s, m->file_bytes) == 0;
 }
 
 uint64_t ship_room_needed_bytes(const struct ship_room *m) {

@@ -47,8 +47,8 @@ void ship_room_on_attempt(struct ship_room *m);
 bool ship_room_has_come(const struct ship_room *m);
 /* By how much the replica must grow before it has caught up; 0 if it does not wait for room. */
 uint64_t ship_room_needed_bytes(const struct ship_room *m);
-/* Returns how many more free bytes the disk of @s needs to hold @n_bytes and the reserve. */
-uint64_t ship_room_missing_bytes(const struct broker *b, const struct shard *s, uint64_t n_bytes);
+/* Returns how many more free bytes the disk of @s needs to hold @n_bytes and the log's reserve. */
+uint64_t ship_room_missing_bytes(const struct shard *s, uint64_t n_bytes);
 
 /* Responds to a replica's request, on the leader. @needs_files is true if that replica catches up
  * by files instead of entries. */

@@ -639,9 +639,7 @@ uint64_t ships_missing_bytes(const struct ships *ships) {
         LIST_FOREACH(&ships->receipts, c, struct receipt, link)
                 if (!receipt_is_under_way(c))
                         n_bytes += ship_room_needed_bytes(c->room);
-        return n_bytes > 0 ? ship_room_missing_bytes(
-                                     ships->broker, broker_metadata(ships->broker), n_bytes)
-                           : 0;
+        return n_bytes > 0 ? ship_room_missing_bytes(broker_metadata(ships->broker), n_bytes) : 0;
 }
 
 void ship_on_installed(struct ships *ships, struct shard *s) {

@@ -433,6 +433,34 @@ TEST(a_full_follower_has_its_leader_compact, .timeout_sec = 120) {
         end_table(&x);
 }
 
+/* The leader keeps its log, so the replica catches up by entries. Its log.reserve is below the reserve of a cluster. */
+TEST(a_replica_that_lacks_little_space_catches_up_and_compacts, .timeout_sec = 240) {
+        for (unsigned i = 0; i < 4; i++) {
+                struct cleaner_status status;
+                struct scene x;
+
+                begin_table(&x, 30 + i, MIB);
+                for (struct sim_server *s = x.f.servers; s < x.f.servers + x.f.n_servers; s++) {
+                        s->config.reserve_bytes = 2 * MIB;
+                        s->config.log_lag_bytes = CLEAN_LAG_BYTES_DEFAULT;
+                        broker_reconfigure(s->broker, &s->config);
+                }
+                sim_server_end(x.small, /* power_cut= */ true, 3600 * USEC_PER_SEC);
+                sim_disk_set_capacity(x.small->disk,
+                                      sim_disk_used_bytes(x.small->disk) + 6 * MIB + i * MIB / 2);
+                update(&x, 30, /* deletes= */ false);
+                sim_server_start(x.small);
+                ASSERT_TRUE(comes_to(&x, has_caught_up));
+
+                cleaner_request(replica(x.small)->cleaner);
+                cluster_fixture_run(&x.f, 15 * USEC_PER_SEC);
+                cleaner_status(replica(x.small)->cleaner, &status);
+                ASSERT_FALSE(status.is_cleaning);
+                ASSERT_OK(status.error);
+                end_table(&x);
+        }
+}
+
 TEST(a_follower_spends_its_reserve_if_the_leader_needs_it, .timeout_sec = 120) {
         struct scene x;
         struct sim_server *led;
