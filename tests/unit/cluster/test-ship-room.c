@@ -232,6 +232,29 @@ TEST(a_replica_frees_space_if_the_files_fit_but_cannot_be_installed, .timeout_se
         }
 }
 
+TEST(a_flush_that_pruning_has_limited_is_completed_later, .timeout_sec = 120) {
+        _cleanup_(store_rules_done) struct store_rules rules = {};
+        struct scene x;
+        struct shard *s;
+        uint64_t index;
+
+        begin_with(&x, 12, 0, 6 * MIB);
+        set(&x, POLICY_RETENTION_MS, 3600 * 1000); /* starts the cleaner */
+        cluster_fixture_run(&x.f, 5 * USEC_PER_SEC);
+        produce(&x, 1);
+        s = replica(x.small);
+        index = s->state->index;
+        ASSERT_GT(shard_log_last_index(s->log), index);
+
+        cleaner_flush(s->cleaner);
+        ASSERT_OK(deletions_of_state(s->state, /* may_evict= */ true, &rules));
+        ASSERT_TRUE(cleaner_prune(
+                s->cleaner, &rules, &(struct store_rules){}, index + 1, s->state->term));
+        cluster_fixture_run(&x.f, 10 * USEC_PER_SEC);
+        ASSERT_GE(shard_log_store(s->log)->last_index, index);
+        end_caught_up(&x);
+}
+
 static bool is_unpruned(const struct scene *x) {
         return replica(x->small) && shard_log_store(replica(x->small)->log)->pruned_index == 0;
 }

@@ -76,6 +76,7 @@ struct cleaner {
         uint64_t probed_index, surveyed_index; /* what the state had applied for the last of each */
         uint64_t seen_checkpoint_failures;
         uint64_t flush_index;  /* the entries up to here are to become adoptable; 0: none */
+        uint64_t resume_index; /* flush_index before pruning lowered it; 0: none */
         uint64_t erase_index;  /* the entries up to here include purged messages */
         uint64_t urgent_index; /* the entries up to here are not kept for a lagging member */
         uint64_t lone_index;   /* the single checkpoint that a follower may rely on (I4) */

@@ -500,6 +500,20 @@ void cleaner_watch_log(struct cleaner *c) {
                 cleaner_flush(c);
 }
 
+/* While pruning, only applied segments are flushed, because a replica that is behind may never learn
+ * that its last entries are committed. The rest follows later, because a compaction may wait for it. */
+static void limit_flush(struct cleaner *c) {
+        if (!cleaner_is_pruning(c)) {
+                c->flush_index = MAX(c->flush_index, c->resume_index);
+                c->resume_index = 0;
+        } else if (c->flush_index > cleaner_applied_end(c)) {
+                c->resume_index = MAX(c->resume_index, c->flush_index);
+                c->flush_index = cleaner_applied_end(c);
+        }
+        if (c->resume_index > 0)
+                cleaner_wake(c, usec_add(cleaner_now(c), CLEANER_POLL_USEC));
+}
+
 /* Takes the next step toward making flush_index adoptable. */
 static void continue_flush(struct cleaner *c) {
         struct shard *s = c->shard;
@@ -589,11 +603,9 @@ void cleaner_choose(struct cleaner *c) {
 
         cleaner_on_applied(c);
         sort_shorten_log(c);
-        /* While pruning, flush only applied entries, because a replica that is behind may never
-         * learn that its last entries are committed. */
-        if (cleaner_is_pruning(c))
-                c->flush_index = MIN(c->flush_index, cleaner_applied_end(c));
-        else if (!c->shard->state->policies.is_enabled && shard_is_writable(c->shard))
+        limit_flush(c);
+        if (!cleaner_is_pruning(c) && !c->shard->state->policies.is_enabled &&
+            shard_is_writable(c->shard))
                 /* Enable the policies, which a pruned replica lacks if it was recovered without its
                  * leader. */
                 cleaner_log_entry(c);

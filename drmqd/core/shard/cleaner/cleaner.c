@@ -416,6 +416,7 @@ bool cleaner_yield(struct cleaner *c) {
         compactor_yield(c->compactor);
         c->replaced = store_ref(shard_log_store(c->shard->log));
         c->enabled_index = c->lone_index = c->erase_index = c->flush_index = c->urgent_index = 0;
+        c->resume_index = 0;
         return true;
 }
 
