@@ -17,7 +17,7 @@ dist:
 	$(quiet)mv $(tarball).new $(tarball) && rm $(tarball).files && echo 'Wrote $(tarball).'
 
 native_arch := $(if $(filter aarch64,$(shell uname -m)),arm64,amd64)
-check-package: deb deps-clients build/glibc/$(native_arch)/lib64
+check-package: deb deps-clients $(if $(call will_run,tests/package/portable.bats),build/glibc/$(native_arch)/lib64)
 	$(quiet)make/deps.sh check package portable
 	$(quiet)$(MAKE) --no-print-directory product dashboard-files
 	$(call run_tests,$(sort $(wildcard tests/package/*.bats)))

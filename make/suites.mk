@@ -30,6 +30,8 @@ $(parallel_goals): parallel-%:
 # tier NAME: the files of exactly that tier in tests/tiers. A C file stands for its program.
 tier = $(patsubst tests/unit/%.c,$(B)/tests/unit/%,$(patsubst tests/fuzz/fuzz-%.c,$(B)/tests/fuzz/replay-%, \
   $(shell awk '$$1 == "$(1)" { print $$2 }' tests/tiers)))
+# will_run FILES: those that are not left out because of their tier.
+will_run = $(filter-out $(if $(filter --up-to=ci,$(TEST_FLAGS)),$(call tier,release)),$(1))
 unit_programs := $(unit_tests) $(replays)
 runner_suites := $(sort $(wildcard tests/runner/*.bats tests/soak/*.bats))
 # These need only the build and Debian packages. The suites come first, because they are the longest.
@@ -84,7 +86,7 @@ check-crash: deps-more all $(planted_daemon) $(manager)
 .PHONY: check-gateway
 check-gateway: dashboard-checkers product deps-manual
 	@tests/lib/promtool.sh --fetch prometheus >/dev/null
-	@tests/gateway/generated/install.sh
+	$(if $(call will_run,tests/gateway/generated.bats),@tests/gateway/generated/install.sh)
 	$(call run_tests,$(sort $(wildcard tests/gateway/*.bats)))
 
 .PHONY: check-kafka deps-kafka
@@ -205,7 +207,7 @@ check-security: deps-more deps-kafka all build/kafka-node/installed
 release: deps-more
 	$(quiet)tests/upgrade/build-release.sh $(latest_release) '$(release_tree)'
 check-upgrade: deps-kafka all release deps-clients
-	@tests/upgrade/install-tools.sh '$(release_tree)'
+	$(if $(call will_run,$(wildcard tests/upgrade/libraries-*.bats)),@tests/upgrade/install-tools.sh '$(release_tree)')
 	$(call run_tests,$(sort $(wildcard tests/upgrade/*.bats)),DRMQ_RELEASE='$(release_tree)')
 
 # Each suite runs in its own container; see tests/systemd/README.md.

@@ -99,7 +99,7 @@ tiers() { mkdir -p tests && printf '%s\n' "$@" >tests/tiers; }
 @test "CI runs its tier, continues after failures, and ends with the times, the failures and the totals" {
         install -D "$top/.ci/run" .ci/run
         cp "$top/Makefile" .
-        for file in make/deps.sh tests/lib/promtool.sh tests/{sqs,gateway/generated}/install.sh debian/rules build/bin/drmq-sim; do mock "$file" :; done
+        for file in make/deps.sh tests/lib/promtool.sh tests/sqs/install.sh debian/rules build/bin/drmq-sim; do mock "$file" :; done
         mock bin/nice 'exec "${@:3}"'
         ln -s "$BATS_TEST_DIRNAME" tests/runner
         mock bin/make 'for word; do [[ $word != TEST_FLAGS=* ]] || export "$word"; done
