@@ -19,7 +19,7 @@ rm -rf "$dir"
 mkdir -p "$dir"
 git archive "$commit" | tar -x -C "$dir"
 targets=(build/bin/{drmqd,drmqctl,drmq-{send,recv,snapshot,gateway,bench,mirror}} build/lib/libdrmq.so)
-# The caller's make variables describe the current build. Optimization would only take time.
-env -u MAKEFLAGS -u SANITIZE -u COVERAGE -u PROFILE -u DEVELOPER make -s -C "$dir" -j"$(nproc)" CFLAGS='-O0 -g0' CPPFLAGS= \
-        "${targets[@]}" >/dev/null
+# The caller's make variables describe the current build. Optimization would only take time, and so would ccache.
+env -u MAKEFLAGS -u SANITIZE -u COVERAGE -u PROFILE -u DEVELOPER CCACHE_DISABLE=1 \
+        make -s -C "$dir" -j"$(nproc)" CFLAGS='-O0 -g0' CPPFLAGS= "${targets[@]}" >/dev/null
 touch "$dir/built-$commit"
