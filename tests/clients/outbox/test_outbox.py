@@ -6,6 +6,8 @@ outbox.bash sets $NODE_APP to the compiled echo.mts.
 import asyncio
 import concurrent.futures
 import contextlib
+import contextvars
+import functools
 import http.client
 import http.server
 import json
@@ -27,10 +29,10 @@ import drmq
 import psycopg
 import pytest
 import sqlalchemy.orm
+import waiting
 from drmq.testing import TemporaryNode
 from echo import app, count, echo
 from postgres import PgBouncer
-from waiting import until
 
 ROOT = Path(__file__).parents[3]
 RELEASED, GOLDEN = ((ROOT / f"tests/golden/outbox/v{n}.sql").read_text() for n in (1, 2))
@@ -40,6 +42,20 @@ COMMANDS = {
     "node": [f"{Path(NODE_APP).parent}/node_modules/.bin/drmq-tasks-node", NODE_APP],
 }
 WAIT = 120
+
+
+def connect():
+    return psycopg.connect(port=5432, autocommit=True, client_encoding="UTF8", prepare_threshold=None)
+
+
+connector = contextvars.ContextVar("connector", default=connect)
+
+
+def until(*arguments):
+    """The queries of one wait share a connection, because PostgreSQL starts a process for each."""
+    with contextlib.ExitStack() as stack:
+        with connector.set(functools.cache(lambda: contextlib.nullcontext(stack.enter_context(connect())))):
+            return waiting.until(*arguments)
 
 
 def on(*databases):
@@ -86,7 +102,7 @@ def sql(pooler, place, start, monkeypatch):
         if "sqlite" in place:
             with contextlib.closing(sqlite3.connect("db", timeout=WAIT, isolation_level=None)) as connection:
                 return connection.execute(text.replace("%s", "?"), values).fetchall()
-        with psycopg.connect(port=5432, autocommit=True, client_encoding="UTF8") as connection:
+        with connector.get()() as connection:
             cursor = connection.execute(text, values or None)
             return cursor.fetchall() if cursor.description else None
 
