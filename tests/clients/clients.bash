@@ -12,7 +12,9 @@ unset DRMQ_TOKEN
 
 # These run tests, and fail with status 124 if every failure is a missed deadline.
 run_pytest() { # ARGUMENT...
-        PYTHONPATH=$PYTHONPATH:$root/tests/lib timeout 300 "$python" -m pytest -p waiting -q --tb=short "$@" 3>&-
+        # If pytest finds a plugin by itself, it compiles that whole package again. server.bats tests that it finds DRMQ's.
+        PYTHONPATH=$PYTHONPATH:$root/tests/lib timeout 300 "$python" -m pytest --disable-plugin-autoload -p drmq.pytest_plugin \
+                -p waiting -q --tb=short "$@" 3>&-
 }
 run_node_test() { # FILE
         timeout 300 node --test-reporter={tap,"$root/tests/lib/deadline-reporter.mjs"} --test-reporter-destination={stdout,stdout} "$1" 3>&-

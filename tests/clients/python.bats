@@ -93,6 +93,7 @@ END
 }
 
 @test "pytest ends with the status of a missed deadline only if every failure is one" {
+        PYTHONPATH=$root/clients/python
         cd "$BATS_TEST_TMPDIR"
         cp "$root/clients/python/tests/support.py" .
         printf '%s\n' 'import support' 'def test_late(): support.until(lambda: False, 0)' 'def test_wrong(): assert 2 == 3' >test_it.py
