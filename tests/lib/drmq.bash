@@ -55,10 +55,11 @@ preload() {
 # as_of DIRECTORY COMMAND...: runs COMMAND with the wall clock set to just after the last write in DIRECTORY, so that
 # nothing in an old fixture has expired.
 as_of() {
-        local written
+        local written library=$BATS_FILE_TMPDIR/earlier-clock.so
 
+        [ -e "$library" ] || (cd "$BATS_FILE_TMPDIR" && preload earlier-clock >/dev/null) || return
         written=$(find "$1" -type f -printf '%Ts\n' | sort -n | tail -n 1)
-        EARLIER_SECONDS=$((EPOCHSECONDS - written - 2)) LD_PRELOAD=$(cd "$BATS_TEST_TMPDIR" && preload earlier-clock) \
+        EARLIER_SECONDS=$((EPOCHSECONDS - written - 2)) LD_PRELOAD=$library \
                 ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0 "${@:2}"
 }
 
