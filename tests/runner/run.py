@@ -66,6 +66,9 @@ class Attempt:
         self.reports.chmod(0o1733)
         self.environment = INHERITED | test.settings
         self.environment |= {"DRMQ_CRASH_LOG": str(self.files[2]), "DRMQ_PORT_COUNTER": ports}
+        # Node would parse these certificates at every start, although no server that needs them is in reach.
+        if test.is_apart:
+            self.environment.pop("NODE_EXTRA_CA_CERTS", None)
         self.limit = float(self.environment.get("DRMQ_FILE_TIMEOUT", 900)) * time_factor(self.environment)
         self.is_stopped, self.output = False, ""
         self.pid = supervise.start([str(Path(__file__).with_name("start.sh")), test.path], self.environment, directory,

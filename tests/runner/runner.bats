@@ -185,13 +185,15 @@ suite() {
         unshare -rn true || skip 'there are no namespaces'
         for name in a b online; do
                 passes $name.sh "readlink /proc/self/ns/net >$name.net; touch $name.began; id -u >$name.user
+                        echo \${NODE_EXTRA_CA_CERTS-none} >$name.trust
                         perl -MIO::Socket::INET -e '\$s = IO::Socket::INET->new(Listen => 1, LocalAddr => q(127.0.0.1)) or die;
                                 IO::Socket::INET->new(q(127.0.0.1:) . \$s->sockport) or die'
                         timeout 60 sh -c 'until [ -e a.began -a -e b.began ]; do sleep 0.02; done'"
         done
         mkdir tests
         echo 'ci online.sh online' >tests/tiers
-        "$runner" --jobs 3 a.sh b.sh online.sh
+        NODE_EXTRA_CA_CERTS=proxy.pem "$runner" --jobs 3 a.sh b.sh online.sh
+        [ "$(<a.trust) $(<online.trust)" = 'none proxy.pem' ]
         [ "$(<online.net)" = "$(readlink /proc/self/ns/net)" ]
         [ "$(sort -u ./*.net | wc -l)" = 3 ]
         [ "$(<a.user)" = "$(id -u)" ]
