@@ -13,6 +13,8 @@
  *      is called damage.
  *  I4  Positions at or behind the end that a segment had when the fetch was made are never read.
  *  I5  Without leave to block, nothing is opened, and all reads are IO_READ_NOWAIT.
+ *  I6  The position stays in the segment of the last batch. A read with that hint holds no earlier segment, so it
+ *      could not find batches that a corrupt index has made this run skip.
  *
  * A run walks "stretches" of a segment: a stretch begins at a point, at the hint, or at the
  * segment's start, and is INDEX_DISTANCE_BYTES longer than the position of the last point in it.
@@ -56,6 +58,7 @@ struct walk {
         unsigned n_unverified; /* what was taken on trust so far */
         uint64_t next_offset;  /* what must come next; INDEX_KEY_TIME: unknown */
         size_t segment_i;
+        size_t batch_segment_i; /* of the last batch in the result */
         struct segment_cursor cursor;
         uint64_t stretch_end;
         uint64_t loaded_end;     /* of the last call of load_around() in this segment */
@@ -277,6 +280,7 @@ static int find_segment(struct walk *w, size_t *ret) {
 /* ---- Slices ---- */
 
 static int add_slice(struct walk *w, const struct entry *e, const struct entry_slice *s) {
+        w->batch_segment_i = w->segment_i;
         return read_result_add(w->result,
                                &(struct log_read_slice){
                                        .index = e->index,
@@ -293,6 +297,8 @@ static int add_slice(struct walk *w, const struct entry *e, const struct entry_s
 static void note_position(struct walk *w, uint64_t pos) {
         const struct segment *s = w->read->segments[w->segment_i].segment;
 
+        if (w->segment_i != w->batch_segment_i)
+                return; /* I6 */
         w->read->position = (struct log_position){
                 .segment_first_index = s->header.first_index,
                 .generation = s->header.generation,
@@ -732,8 +738,6 @@ static int run_stretches(struct walk *w) {
                                 if (w->may_block || w->read->segments[w->segment_i].is_known)
                                         /* Consult the index before walking the new segment. */
                                         w->stretch_end = SEGMENT_HEADER_BYTES;
-                                if (w->result->n_slices > 0)
-                                        note_position(w, SEGMENT_HEADER_BYTES);
                         } else if (w->result->n_slices > 0)
                                 note_position(w, w->cursor.pos);
                         k = TAKE_GOES_ON;

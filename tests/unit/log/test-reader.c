@@ -867,6 +867,24 @@ TEST(a_bit_flipped_anywhere_in_an_index_hides_no_message, .timeout_sec = 60) {
         model_done(&m);
 }
 
+TEST(an_index_that_omits_a_partition_does_not_move_the_hint_past_its_segment) {
+        const uint64_t n_topics = 100, place = 50, id = 2 * place;
+        _cleanup_(mem_freep) char *path = nullptr;
+        struct model m;
+
+        /* The ids are even, so the table stays sorted when the lowest bit of one flips. */
+        model_init(&m, 1, 2 * n_topics);
+        for (unsigned i = 0; m.f.log->n_segments < 4; i++) {
+                model_append_one(&m, 2 * (i % n_topics), 4000, 1);
+                model_flush(&m);
+        }
+        path = index_path(m.f.log->segments[1]);
+        ASSERT_OK(sim_disk_flip_bit(
+                m.f.disk, path, INDEX_HEADER_BYTES + place * INDEX_PARTITION_BYTES, 0));
+        read_all(&m, id, 0, 1 << 20, /* with_hint= */ true);
+        model_done(&m);
+}
+
 /* Reads past damage of partition 0 as a consumer that is told to go on would. Returns how many
  * batches were given; @ret_n_damage counts refusals. */
 static unsigned read_past_damage(const struct model *m,
