@@ -41,6 +41,8 @@ struct ship_hold {
         char *dir;
         uint64_t last_index; /* it ends there, the last segment perhaps behind it */
         uint64_t last_term;
+        uint64_t split_id; /* these two are of the state when the hold was requested (S4) */
+        bool has_seed;
         /* From then on. */
         struct store *store; /* NULL: none of it is sent */
         struct stored_file *stored;
@@ -207,6 +209,7 @@ static void hold_add_stored(struct ship_hold *h,
 
 /* A replica whose log is replaced also gets the part of the store that it lacks. */
 static int hold_take_store(struct ship_hold *h) {
+        const struct moved *moved = &h->shard->state->moved;
         struct store *store = shard_log_store(h->shard->log);
 
         if (h->has_index >= h->last_index || hold_joins(h) ||
@@ -216,6 +219,8 @@ static int hold_take_store(struct ship_hold *h) {
                 return -EBADMSG;
         if (store->last_index > h->checkpoint_index)
                 return -EAGAIN; /* there is a newer checkpoint */
+        if (h->split_id != moved->split_id || (h->has_seed && !moved->seed))
+                return -EAGAIN; /* S4 */
 
         h->store = store_ref(store);
         h->stored = new (struct stored_file, 2 * store->n_packs + 1);
@@ -425,6 +430,8 @@ static void hold_set_end(struct ship_hold *h, const Drmq__Proto__CatchUpOpenRequ
 
         h->last_index = s->state->index;
         h->last_term = s->state->term;
+        h->split_id = s->state->moved.split_id;
+        h->has_seed = s->state->moved.seed;
         if (q->commit_index <= h->last_index || raft_term_of(s->raft, q->commit_index, &term) < 0 ||
             term != q->commit_term)
                 return;

@@ -12,6 +12,8 @@
  *      store is held by reference, so the cleaner leaves its files until the hold ends.
  *  S3  Reads are begun in the order in which they came, SHIP_READS_MAX at a time, and no sooner than
  *      the rate allows.
+ *  S4  The store is not sent if a seed (state/topics/moved.h) was released after the hold's end was chosen. The
+ *      receiver would create the child from that seed, although the cleaner may have erased its messages.
  */
 
 #include "base/buf.h"

@@ -25,6 +25,9 @@ bool shard_may_create_child(const struct shard *parent) {
         /* The previous process may have applied the release, and erased the child's messages. */
         if (s->index < MIN(parent->report.last_index, shard_log_last_index(parent->log)))
                 return false;
+        /* The same holds for a restarted leader that has sent its store. Such a release precedes that leader's term. */
+        if (shard_has_others(parent) && s->term < raft_term(parent->raft))
+                return false;
         return !s->membership || (membership_decode(s->membership, s->membership_bytes, &m) >= 0 &&
                                   membership_find(&m, parent->node_id, parent->incarnation));
 }

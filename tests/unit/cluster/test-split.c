@@ -8,6 +8,8 @@
 #include "base/problems.h"
 #include "drmqd/core/cluster/splitter.h"
 #include "drmqd/core/node/route.h"
+#include "drmqd/core/repair/ship-source.h"
+#include "drmqd/core/shard/shard-child.h"
 #include "log/store/store.h"
 #include "tests/lib/cluster-fixture.h"
 #include "tests/lib/test.h"
@@ -389,6 +391,65 @@ static void split_without_a_replica(void) {
 
 TEST(a_replica_that_misses_two_splits_catches_up) {
         split_without_a_replica();
+}
+
+struct opening {
+        bool is_pending;
+        enum drmq_error error;
+};
+
+static void on_opened(_unused_ void *userdata, void *ask, const struct ship_answer *a) {
+        *(struct opening *) ask = (struct opening){ .error = a->error };
+}
+
+static void on_source_event(_unused_ void *userdata) {}
+
+/* The receiver would have the seed, but possibly not the messages that belong to it. */
+TEST(a_transfer_that_ends_before_the_release_gets_no_store_from_after_it) {
+        Drmq__Proto__CatchUpOpenRequest q = DRMQ__PROTO__CATCH_UP_OPEN_REQUEST__INIT;
+        struct ship_source *source;
+        struct opening opening = {};
+        struct shard *parent;
+        struct scene x;
+
+        begin(&x);
+        parent = replica(leader(&x, PARENT), PARENT);
+        q.term = raft_term(parent->raft);
+        ASSERT_OK(ship_source_new(parent->io, 0, on_opened, on_source_event, nullptr, &source));
+        begin_split(&x);
+        run_to(&x, DIVIDED);
+        for (unsigned i = 0; !moved_to(parent->state, x.id + 2) || parent->state->moved.seed; i++) {
+                ASSERT_LT(i, 10000000);
+                if (!opening.is_pending) {
+                        opening.is_pending = true;
+                        ship_source_open(source, parent, /* node_id= */ 99, &q, &opening);
+                }
+                sim_world_step(x.f.world, USEC_INFINITY);
+        }
+        ASSERT_TRUE(opening.is_pending);
+        run(&x, 1);
+        ASSERT_FALSE(opening.is_pending);
+        ASSERT_TRUE(drmq_error_is_retriable(opening.error));
+        ship_source_free(source);
+        finish(&x);
+}
+
+/* That is the state of a replica which has got the store of a restarted leader, and none of its entries yet. */
+TEST(a_replica_creates_no_child_before_it_has_applied_an_entry_of_its_term) {
+        struct shard *parent;
+        struct scene x;
+
+        begin(&x);
+        parent = replica(follower(&x, PARENT), PARENT);
+        begin_split(&x);
+        run_to(&x, CREATED);
+        while (!parent->state->moved.seed)
+                ASSERT_TRUE(sim_world_step(x.f.world, USEC_INFINITY));
+        ASSERT_TRUE(shard_may_create_child(parent));
+        parent->state->term--;
+        ASSERT_FALSE(shard_may_create_child(parent));
+        parent->state->term++;
+        finish(&x);
 }
 
 TEST(parent_and_child_are_split_again_until_they_are_empty) {
