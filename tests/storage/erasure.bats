@@ -125,3 +125,14 @@ move_to_store() {
         wait_until is_refused
         grep 'after the leader has started' error
 }
+
+@test "clean --wait trusts the clock on a shard that a split has just created" {
+        cluster_start 1
+        drmq-send staying x
+        drmq-send expiring --ttl 1s EXPIRED
+        wait_until prints_nothing all_of expiring
+        drmqctl shards split 1 expiring
+        wait_until grep -q 'split of shard .* is complete' "$cluster/1/log"
+        drmqctl clean --wait
+        is_gone EXPIRED
+}

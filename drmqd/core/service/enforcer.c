@@ -134,6 +134,19 @@ static void watch_clock(struct enforcer *e) {
         e->clock_ms = clock_ms;
 }
 
+/* A replica that is new on this node continues the observations of the others, because they all read one clock. */
+static void inherit_clock(struct enforcer *e) {
+        for (size_t i = 0; i < e->broker->n_shards; i++) {
+                const struct enforcer *other = e->broker->shards[i]->enforcer;
+
+                if (other && other->clock_ms != 0 &&
+                    (e->clock_ms == 0 || other->steady_usec < e->steady_usec)) {
+                        e->clock_ms = other->clock_ms;
+                        e->steady_usec = other->steady_usec;
+                }
+        }
+}
+
 /* Returns how long it will take until an age of @age_ms can be trusted (I3). */
 static int64_t doubt_left_ms(const struct enforcer *e, uint64_t age_ms) {
         const uint64_t needed_ms = MIN(age_ms, RETENTION_DOUBT_USEC / USEC_PER_MSEC);
@@ -766,6 +779,7 @@ int enforcer_new(struct broker *b, struct shard *s, struct enforcer **ret) {
         e->shard = s;
         e->timer = (struct io_timer){ .on_timer = on_timer, .userdata = e };
         e->timer_usec = USEC_INFINITY;
+        inherit_clock(e);
         map_init(&e->candidates, candidate_compare);
         heap_init(&e->due);
         postponed_init(&e->postponed);
