@@ -132,7 +132,7 @@ move_to_store() {
         drmq-send expiring --ttl 1s EXPIRED
         wait_until prints_nothing all_of expiring
         drmqctl shards split 1 expiring
-        wait_until grep -q 'split of shard .* is complete' "$cluster/1/log"
+        wait_until grep -q 'split of shard .* is complete' "$(cluster_data 1)/../log"
         drmqctl clean --wait
         is_gone EXPIRED
 }
