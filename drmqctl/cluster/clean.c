@@ -8,6 +8,7 @@
 
 #include "api/cleaner-details.h"
 #include "base/alloc.h"
+#include "base/crc32c.h"
 #include "base/text/format.h"
 #include "base/logging.h"
 #include "cli/connect.h"
@@ -47,6 +48,7 @@ static bool nodes_ask(struct every_node *ns, bool start) {
 
 struct totals {
         uint64_t pending_bytes, read_bytes, freed_bytes, n_finished;
+        uint32_t replicas_crc; /* changes when a replica is added or removed */
 };
 
 static struct totals nodes_sum(const struct every_node *ns) {
@@ -60,12 +62,16 @@ static struct totals nodes_sum(const struct every_node *ns) {
                         sum.read_bytes += c->read_bytes;
                         sum.freed_bytes += c->freed_bytes;
                         sum.n_finished += !c->is_cleaning;
+                        sum.replicas_crc = crc32c(sum.replicas_crc,
+                                                  (uint64_t[]){ c->node_id, c->shard },
+                                                  2 * sizeof(uint64_t));
                 }
         return sum;
 }
 
 static void nodes_wait(struct every_node *ns) {
         const struct totals first = nodes_sum(ns);
+        uint32_t started_crc = first.replicas_crc;
         struct progress progress;
         bool is_cleaning;
 
@@ -79,6 +85,12 @@ static void nodes_wait(struct every_node *ns) {
 
                 (void) nanosleep(&pause, NULL); /* the next request notices an interruption */
                 is_cleaning = nodes_ask(ns, /* start= */ false);
+                /* A replica that a split or a move has created meanwhile may have copied files
+                 * that were not clean yet. */
+                if (!is_cleaning && nodes_sum(ns).replicas_crc != started_crc) {
+                        is_cleaning = nodes_ask(ns, /* start= */ true);
+                        started_crc = nodes_sum(ns).replicas_crc;
+                }
                 sum = nodes_sum(ns);
                 sum.read_bytes -= MIN(sum.read_bytes, first.read_bytes);
                 sum.freed_bytes -= MIN(sum.freed_bytes, first.freed_bytes);

@@ -136,3 +136,16 @@ move_to_store() {
         drmqctl clean --wait
         is_gone EXPIRED
 }
+
+@test "clean --wait covers both shards of a split that runs beside it" {
+        cluster_start 3
+        for round in 1 2 3; do
+                drmq-send staying x
+                drmq-send "expiring$round" --ttl 1s "EXPIRED$round"
+                wait_until prints_nothing all_of "expiring$round"
+                drmqctl shards split 1 "expiring$round"
+                drmqctl clean --wait
+                is_gone "EXPIRED$round"
+                wait_until grep -q "split of shard 1 into shards 1 and $((round + 1)) is complete" "$(cluster_data 1)"/../../[123]/log
+        done
+}

@@ -85,6 +85,7 @@ struct cleaner {
         uint64_t log_dead_index; /* they are in the entries up to here */
         uint64_t request_index;  /* cleaner_request(); 0: none */
         usec_t request_usec;
+        usec_t held_usec; /* since when a request has waited for a split; 0: none does */
         uint64_t bad_index;                          /* the last adoption failed at this entry */
         usec_t adopt_usec, rewrite_usec, flush_usec; /* not before, after a failure */
         struct shard_read barrier; /* a request first waits for earlier deletions */

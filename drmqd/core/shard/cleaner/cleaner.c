@@ -12,6 +12,8 @@
  * depend on for zeroed space. */
 #define CLEANER_QUEUE (UINT64_MAX / 2)
 #define BLOCKED_USEC (10 * USEC_PER_SEC)
+/* A request fails if a split keeps its seed for longer than this. */
+#define HELD_USEC_MAX USEC_PER_MINUTE
 
 void cleaner_wake(struct cleaner *c, usec_t usec) {
         /* If the timer cannot be set, the next event tries again. */
@@ -26,6 +28,9 @@ const char *cleaner_error_text(int error) {
         if (error == -ETIME)
                 return "messages that are due by their age stay for up to 10 minutes after the leader has started "
                        "or its clock has jumped; try again later";
+
+        if (error == -EBUSY)
+                return "a split that cannot continue holds the files; see drmqctl shards";
 
         if (error == -EMLINK)
                 return "the disk is nearly full, and a local backup holds the files; delete it";
@@ -260,6 +265,19 @@ bool cleaner_is_enabled(const struct cleaner *c) {
                (c->shard->log && shard_log_store(c->shard->log)->pruned_index > 0);
 }
 
+/* The seed of a split keeps the moved messages in the files, including those that are deleted. A
+ * request that meets a seed is therefore repeated after its release. */
+static void follow_split(struct cleaner *c) {
+        const bool has_seed = c->shard->state->moved.seed;
+
+        if (has_seed && c->status.is_cleaning && c->held_usec == 0)
+                c->held_usec = MAX(io_now(c->shard->io), (usec_t) 1);
+        else if (!has_seed && c->held_usec > 0) {
+                c->held_usec = 0;
+                cleaner_request(c);
+        }
+}
+
 static void look(struct cleaner *c) {
         struct shard *s = c->shard;
         const usec_t now = io_now(s->io);
@@ -268,6 +286,7 @@ static void look(struct cleaner *c) {
                 return;
 
         cleaner_erase_metadata(c);
+        follow_split(c);
         if (c->phase == CLEANER_SYNCING)
                 save_when_synced(c);
         else if (now < c->pace_usec)
@@ -429,6 +448,10 @@ void cleaner_status(const struct cleaner *c, struct cleaner_status *ret) {
         ret->is_cleaning |= c->awaits_barrier || c->awaits_policies;
         if (ret->error == 0)
                 ret->error = c->barrier_error;
+        if (c->held_usec > 0 && io_now(c->shard->io) < usec_add(c->held_usec, HELD_USEC_MAX))
+                ret->is_cleaning = true;
+        else if (c->held_usec > 0 && ret->error == 0)
+                ret->error = -EBUSY;
         /* The error is reported only for a limited time, because the leader applies the policies
          * later without a request. */
         if (ret->error == 0 &&
