@@ -654,6 +654,43 @@ TEST(the_parent_serves_and_keeps_the_messages_while_the_child_cannot_be_created)
         split_late();
 }
 
+static struct cleaner_status
+status_after(struct scene *x, const struct cleaner *c, unsigned seconds, bool fails_children) {
+        struct cleaner_status status;
+
+        for (unsigned i = 0; i < 10 * seconds; i++) {
+                if (fails_children)
+                        fail_children(x);
+                cluster_fixture_run(&x->f, 100 * USEC_PER_MSEC);
+        }
+        cleaner_status(c, &status);
+        return status;
+}
+
+TEST(a_request_to_clean_does_not_succeed_while_the_seed_holds_messages) {
+        struct cleaner_status status;
+        struct cleaner *c;
+        struct scene x;
+
+        begin(&x);
+        begin_split(&x);
+        fail_children(&x);
+        run_to(&x, DIVIDED);
+        c = replica(leader(&x, PARENT), PARENT)->cleaner;
+        cleaner_request(c);
+        ASSERT_TRUE(status_after(&x, c, 50, /* fails_children= */ true).is_cleaning);
+        status = status_after(&x, c, 20, /* fails_children= */ true);
+        ASSERT_FALSE(status.is_cleaning);
+        ASSERT_EQ(status.error, -EBUSY);
+
+        FOREACH_SERVER(&x, s)
+        (void) sim_disk_fail_clear(s->disk);
+        status = status_after(&x, c, 20, /* fails_children= */ false);
+        ASSERT_FALSE(status.is_cleaning);
+        ASSERT_EQ(status.error, 0);
+        finish(&x);
+}
+
 static void split_without_a_cleaner(void) {
         struct sim_server *s;
         struct scene x;

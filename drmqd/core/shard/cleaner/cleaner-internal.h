@@ -85,8 +85,8 @@ struct cleaner {
         uint64_t log_dead_index; /* they are in the entries up to here */
         uint64_t request_index;  /* cleaner_request(); 0: none */
         usec_t request_usec;
-        usec_t held_usec; /* since when a request has waited for a split; 0: none does */
-        uint64_t bad_index;                          /* the last adoption failed at this entry */
+        usec_t held_usec;   /* since when a request has waited for a split; 0: none does */
+        uint64_t bad_index; /* the last adoption failed at this entry */
         usec_t adopt_usec, rewrite_usec, flush_usec; /* not before, after a failure */
         struct shard_read barrier; /* a request first waits for earlier deletions */
         bool awaits_barrier;
@@ -118,7 +118,7 @@ struct cleaner {
         bool probes_erasures, found_dead, found_purged;
 
         /* Sorting. */
-        bool is_sorting;                          /* the current rewrite has no other reason */
+        bool is_sorting; /* the current rewrite has no other reason */
         /* This sort also removes the deleted messages of a pack without a slot, so it continues
          * with log.sort=no. */
         bool sorts_to_delete;

@@ -239,7 +239,7 @@ static bool sweep_if_due(struct cleaner *c) {
         if (!c->must_sweep)
                 return false;
 
-        c->kept = new (uint64_t, n + 1);
+        c->kept = new(uint64_t, n + 1);
         if (!c->kept)
                 return false;
         for (c->n_kept = 0; c->n_kept < n; c->n_kept++)
