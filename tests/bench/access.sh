@@ -22,7 +22,7 @@ measure() {
 # shellcheck disable=SC2086 # a number for each round
 ratio() { calc "$(median ${cpu[$1]}) / $(median ${cpu[$2]})"; }
 
-bulk() { python3 "$root/tests/lib/bulk_access.py" "$@"; }
+bulk() { DRMQ_BUILD=$root/build python3 "$root/tests/lib/bulk_access.py" "$@"; }
 
 echo secret >"$work/password"
 for node in few many; do

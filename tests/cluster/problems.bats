@@ -718,7 +718,7 @@ overwrite() {
 
 @test "a deny that can match nobody" {
         cluster_start 1
-        python3 "$BATS_TEST_DIRNAME/../lib/bulk_access.py" deny 1 'User:oidc:*' orders
+        with_libdrmq python3 "$BATS_TEST_DIRNAME/../lib/bulk_access.py" deny 1 'User:oidc:*' orders
         in_tools deny-ineffective '1 deny ACL can match nobody'
 }
 

@@ -5,10 +5,10 @@
     bulk_access.py hosts COUNT USER TOPIC    denies writing from COUNT networks
     bulk_access.py deny 1 PRINCIPAL TOPIC    denies reading, even if drmqctl would reject the principal"""
 import ctypes
-import pathlib
+import os
 import sys
 
-lib = ctypes.CDLL(str(pathlib.Path(__file__).resolve().parents[2] / "build/lib/libdrmq.so.0"))
+lib = ctypes.CDLL(os.environ["DRMQ_BUILD"] + "/lib/libdrmq.so.0")
 lib.drmq_client_error.restype = ctypes.c_char_p
 client = ctypes.c_void_p()
 kind, count, names = sys.argv[1], int(sys.argv[2]), [name.encode() for name in sys.argv[3:]]

@@ -25,7 +25,7 @@ teardown() {
         stop_drmqd "$node" KILL
 }
 
-new_keys() { python3 -B "$BATS_TEST_DIRNAME/../lib/bulk_access.py" keys "$1" "${2:-app}"; }
+new_keys() { with_libdrmq python3 -B "$BATS_TEST_DIRNAME/../lib/bulk_access.py" keys "$1" "${2:-app}"; }
 send() { python3 -B "$BATS_TEST_DIRNAME/../lib/key_sends.py" "${url#http://}" orders "$1" 4; }
 logins() { drmqctl metrics | awk '/^drmq_requests_total.*"login"/ { print $2 }'; }
 descriptors() { find "/proc/$(cat "$BATS_FILE_TMPDIR/gateway/pid")/fd" -mindepth 1 | wc -l; }

@@ -150,7 +150,7 @@ has_problem() { drmqctl status --json | jq -en --arg text "$1" 'input.problems |
         for principal in 'User:oidc:*' 'Group:dev*' 'User:oicd:bob'; do
                 printf '%s\n' "[acl $principal]" 'deny = read topic orders' >deny.conf
                 run -2 drmqctl apply deny.conf
-                python3 "$BATS_TEST_DIRNAME/../lib/bulk_access.py" deny 1 "$principal" orders
+                with_libdrmq python3 "$BATS_TEST_DIRNAME/../lib/bulk_access.py" deny 1 "$principal" orders
                 prints_nothing drmqctl apply deny.conf
                 drmqctl acl list 2>&1 >/dev/null | grep -F "$principal stops nobody"
                 is_reported
