@@ -26,7 +26,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n) {
         if (!text || n == 0)
                 return 0;
         memcpy(text, data, n);
+        /* The parsers must set and terminate all fields but those that describe the connection. */
         memset(&c, 'x', sizeof(c));
+        c.address[0] = '\0';
+        c.is_remote = false;
         if (credential_from_authorization(text, &c) >= 0)
                 check(&c);
         if (credential_from_cookies(text, &c) > 0)
