@@ -104,6 +104,7 @@ class Cluster:
     def __init__(self, directory):
         self.directory, self.settings = directory, directory / "shop"
         self.machines, self.retired, self.balancer, self.n_hosts = [], [], None, 0
+        self.first_pids = set()
         self.environment = {k: v for k, v in os.environ.items() if k == "DRMQ_CRASH_LOG" or not (
             k.startswith(("DRMQ_", "AWS_")) or k.lower().endswith("_proxy") or k == "PYTHONDONTWRITEBYTECODE")}
         self.environment |= {"PATH": f"{BUILD}/bin:{os.environ['PATH']}:/usr/sbin", "XDG_RUNTIME_DIR": str(directory),
@@ -133,6 +134,14 @@ class Cluster:
 
     def json(self, *arguments):
         return [json.loads(line) for line in self.ctl(*arguments, "--json").stdout.splitlines()]
+
+    def clean(self):
+        """A node that has started after the topics were created may refuse to judge their age; see drmqctl(1)."""
+        done = self.ctl("clean", "--wait", check=False)
+        has_newer_node = any(machine.pid("drmqd") not in self.first_pids for machine in self.running())
+        refusals = ["after the leader has started" in line for line in done.stderr.splitlines()]
+        if done.returncode and not (has_newer_node and refusals and all(refusals)):
+            raise Failure(f"drmqctl clean --wait exits with {done.returncode}: {done.stderr[-1500:]}")
 
     def leaders(self):
         return {r["shard"]: r["node"] for r in self.json("shards") if r["role"] == "leader"}
@@ -166,7 +175,7 @@ class Cluster:
 
     def create(self):
         for _ in range(3):
-            self.add_machine()
+            self.first_pids.add(self.add_machine().pid("drmqd"))
         self.ctl("users", "add", "shop", "--no-password")
         self.ctl("acl", "allow", "shop", "read,write,manage", "--topic", "shop-*")
         self.ctl("acl", "allow", "shop", "read", "--group", "shop-*", "--group", "sqs", "--group", "workers")

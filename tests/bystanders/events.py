@@ -229,7 +229,7 @@ def sort(run):
     send("brief", "--partitioner", "round-robin", lines=["x" * 1000] * 500)
     send("scattered", "--partitioner", "round-robin", lines=["x" * 16000] * 500 * len(shards))
     until(lambda: cluster.json("topics", "describe", "brief")[0]["messages"] == 0, "the messages to expire")
-    cluster.ctl("clean", "--wait")
+    cluster.clean()
 
     shard = run.random.choice(shards)
     partitions = [row["partition"] for row in rows if row["shard"] == shard]
