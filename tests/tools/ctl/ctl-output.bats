@@ -83,7 +83,8 @@ was_first() { # GROUP
         wait_until was_first a-idle
         drmq-recv "$topic" -g z-shared -n 10
         wait_until was_first z-shared
-        drmqctl groups commit z-standalone "$topic" 60
+        # The step is larger than that of z-shared, because one interval may contain both.
+        drmqctl groups commit z-standalone "$topic" 90
         wait_until was_first z-standalone
 }
 
