@@ -412,7 +412,7 @@ int drill_with(char **sources,
                               d.restored_usec - d.begun_usec);
         r = drill_node_start(&d.node, d.tool.from_bucket ?: t->bucket, start_usec)
                     ?: read_topics(&d);
-        if (r == 0 && t->topic)
+        if (r == 0 && use)
                 r = d.n_readable > 0 ? use(&d.node, d.total.n, userdata)
                                      : log_error_errno(-EIO, "Nothing was restored");
         d.lacks_work = t->topic && r == EXIT_PARTLY;

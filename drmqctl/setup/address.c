@@ -160,7 +160,7 @@ int setup_change_address(struct machine *m,
                          struct view *v,
                          const char *address,
                          const char *peers) {
-        const char *listen, *old_host = NULL, *join;
+        const char *listen = NULL, *old_host = NULL, *join;
         struct machine_keys k = {};
         int r;
 

@@ -500,7 +500,7 @@ upload_part(void *upload, const struct io_bucket_source *source, struct io_bucke
                 t->pos = u->size_bytes + pos;
                 r = io_bucket_source_read(source, t->buffer, t->n, pos, error)
                             ?: upload_step(u, step_write, error);
-                if (r < 0)
+                if (r != 0)
                         return r;
         }
         u->size_bytes += source->size_bytes;
