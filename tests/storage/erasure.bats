@@ -149,3 +149,15 @@ move_to_store() {
                 wait_until grep -q "split of shard 1 into shards 1 and $((round + 1)) is complete" "$(cluster_data 1)"/../../[123]/log
         done
 }
+
+@test "clean --wait does not succeed while a split cannot create the new shard" {
+        cluster_start 1
+        drmq-send staying x
+        drmq-send moving x
+        # A node does not create a child that it has had before.
+        touch "$(cluster_data 1)/left-2"
+        drmqctl shards split 1 moving
+        is_divided() { drmqctl log dump "$(cluster_data 1)" --shard 1 | grep 'off to shard 2'; }
+        wait_until is_divided
+        run -124 timeout 3 drmqctl clean --wait
+}

@@ -132,9 +132,11 @@ fill_status(const struct broker *b, const struct shard *s, Drmq__Proto__CleanerS
                 c.error = metadata.error;
         drmq__proto__cleaner_status__init(a);
         a->shard = s->number;
-        a->is_cleaning = c.is_cleaning;
+        a->is_cleaning = c.is_cleaning || (c.awaits_split && !c.is_split_late);
         a->is_overdue = splitter_purge_is_overdue(b, s);
-        a->failure = (char *) (c.error < 0 ? cleaner_error_text(c.error) : "");
+        a->failure = (char *) (c.error < 0       ? cleaner_error_text(c.error)
+                               : c.is_split_late ? "a split that cannot continue holds the files"
+                                                 : "");
         a->n_packs = log.n_packs;
         a->store_bytes = log.store_bytes;
         a->log_bytes = log.n_bytes - log.store_bytes;
@@ -163,8 +165,8 @@ void handle_clean(struct request *r) {
         if (q->start && (request_await_news(r, handle_clean) || !start_cleaners(r)))
                 return;
 
-        shards = new (Drmq__Proto__CleanerStatus, b->n_shards + 1);
-        pointers = new (Drmq__Proto__CleanerStatus *, b->n_shards + 1);
+        shards = new(Drmq__Proto__CleanerStatus, b->n_shards + 1);
+        pointers = new(Drmq__Proto__CleanerStatus *, b->n_shards + 1);
         if (!shards || !pointers) {
                 request_fail(r, DRMQ_ERROR_NO_MEMORY, "The node is out of memory");
                 return;

@@ -678,15 +678,17 @@ TEST(a_request_to_clean_does_not_succeed_while_the_seed_holds_messages) {
         run_to(&x, DIVIDED);
         c = replica(leader(&x, PARENT), PARENT)->cleaner;
         cleaner_request(c);
-        ASSERT_TRUE(status_after(&x, c, 50, /* fails_children= */ true).is_cleaning);
+        status = status_after(&x, c, 50, /* fails_children= */ true);
+        ASSERT_TRUE(status.awaits_split);
+        ASSERT_FALSE(status.is_split_late);
         status = status_after(&x, c, 20, /* fails_children= */ true);
         ASSERT_FALSE(status.is_cleaning);
-        ASSERT_EQ(status.error, -EBUSY);
+        ASSERT_TRUE(status.is_split_late);
 
         FOREACH_SERVER(&x, s)
         (void) sim_disk_fail_clear(s->disk);
         status = status_after(&x, c, 20, /* fails_children= */ false);
-        ASSERT_FALSE(status.is_cleaning);
+        ASSERT_FALSE(status.is_cleaning || status.awaits_split);
         ASSERT_EQ(status.error, 0);
         finish(&x);
 }

@@ -12,7 +12,7 @@
  * depend on for zeroed space. */
 #define CLEANER_QUEUE (UINT64_MAX / 2)
 #define BLOCKED_USEC (10 * USEC_PER_SEC)
-/* A request fails if a split keeps its seed for longer than this. */
+/* A split is late if it keeps its seed from a request for longer than this. */
 #define HELD_USEC_MAX USEC_PER_MINUTE
 
 void cleaner_wake(struct cleaner *c, usec_t usec) {
@@ -28,9 +28,6 @@ const char *cleaner_error_text(int error) {
         if (error == -ETIME)
                 return "messages that are due by their age stay for up to 10 minutes after the leader has started "
                        "or its clock has jumped; try again later";
-
-        if (error == -EBUSY)
-                return "a split that cannot continue holds the files; see drmqctl shards";
 
         if (error == -EMLINK)
                 return "the disk is nearly full, and a local backup holds the files; delete it";
@@ -448,10 +445,9 @@ void cleaner_status(const struct cleaner *c, struct cleaner_status *ret) {
         ret->is_cleaning |= c->awaits_barrier || c->awaits_policies;
         if (ret->error == 0)
                 ret->error = c->barrier_error;
-        if (c->held_usec > 0 && io_now(c->shard->io) < usec_add(c->held_usec, HELD_USEC_MAX))
-                ret->is_cleaning = true;
-        else if (c->held_usec > 0 && ret->error == 0)
-                ret->error = -EBUSY;
+        ret->awaits_split = c->held_usec > 0;
+        ret->is_split_late =
+                ret->awaits_split && io_now(c->shard->io) >= usec_add(c->held_usec, HELD_USEC_MAX);
         /* The error is reported only for a limited time, because the leader applies the policies
          * later without a request. */
         if (ret->error == 0 &&

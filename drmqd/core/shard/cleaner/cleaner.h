@@ -88,6 +88,8 @@ struct cleaner_status {
         bool is_cleaning; /* cleaner_request() is not finished */
         bool is_overdue;  /* purged messages have been on disk for longer than log.clean_within */
         int error;        /* why the last task failed; 0 if it did not */
+        /* A request will be repeated when a split releases its seed, and has waited too long for that. */
+        bool awaits_split, is_split_late;
         uint64_t dead_bytes;    /* in the store, by the last survey */
         uint64_t pending_bytes; /* that are due to be adopted or copied */
         uint64_t older_bytes;   /* of the packs without a slot */
