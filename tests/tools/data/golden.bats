@@ -325,7 +325,7 @@ serves_store() { # NODE
         tar -C "$dir" -xzf "$golden/expiry-ends/stopped.tar.gz"
         drmqctl log dump "$dir/data" | grep 'keep the ends of expiring jobs'
         drmqctl log verify "$dir/data"
-        start_drmqd_as ends
+        as_of "$dir/data" start_drmqd_as ends
         for job in 0 1 2 3; do
                 drmqctl -b "unix:$dir/socket" jobs show jobs "0:$job" --json
         done >shown
