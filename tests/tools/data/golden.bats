@@ -283,7 +283,7 @@ serves_store() { # NODE
         mkdir "$dir"
         tar -C "$dir" -xzf "$golden/cold-deleted/killed.tar.gz"
         drmqctl log dump "$dir/data" | grep 'let its objects wait'
-        start_drmqd_as deleted --set "cold.url=file://$dir/bucket"
+        as_of "$dir/data" start_drmqd_as deleted --set "cold.url=file://$dir/bucket"
         drmqctl -b "unix:$dir/socket" cold flush --wait
         run_timeout drmq-recv -b "unix:$dir/socket" kept -e
         stop_drmqd deleted
