@@ -35,6 +35,15 @@ make_exceptions() {
         upgrade_node_programs
         except '*' tests/clients/outbox/test_outbox.py 's/\(topics create q .*--cleanup acked\)"/\1 --dedup-scope user"/' \
                 'A new queue shares its ids.'
+        for file in clients/node/test/limits.test.mts clients/python/tests/test_soft_timeout.py; do
+                except '*' "$file" '/other\.attempts/s/0, false/3, true/; /other\.attempts/s/0, False/3, True/' \
+                        'The attempts come from the group that decides.'
+        done
+        except '*' tests/clients/workers/test_workers.py '/== is_new$/d
+                s|\["drmq-recv", w.queue.name, .*"--rate", "60/min"\]|undo.replace("default", "60/min").split()|' \
+                'drmq-recv sets the rate of its queue, and drmqctl that of the whole group.'
+        except current tests/clients/workers/test_workers.py 's/which another worker has set. To remove/which an administrator has set. To remove/' \
+                'Only an administrator sets the rate of the whole group.'
 
         # These cases imitate a program older than the release, which need not work.
         leave_out '*' tests/clients/outbox/test_outbox.py a_replacing_row_is_recognized_before_the_feature_level_rises
@@ -54,7 +63,7 @@ upgrade_python_programs() {
         except current "$tests/test_capture_run.py" '/"needs App"/d' 'An App is named after its queue.'
         except current "$tests/test_tasks.py" 's/count("ids_per_task=True")/count("ids_per_task=False")/; s/chain\.job(sent/echo.job(sent/' \
                 'A warning names another cure, and a task finds only its own jobs.'
-        except current "$tests/test_handlers.py" '/^    returning,$/d; s/\[plain, asynchronous, IDLE\[0\]\]/[IDLE[0]]/
+        except current "$tests/test_handlers.py" 's/^    returning, /    /; s/\[plain, asynchronous, IDLE\[0\]\]/[IDLE[0]]/
                 s/\[app.task(greeter("same")), app.task(greeter("same"))\]/[app.task(greeter("same"))] * 2/
                 /assert "Two functions have the task name"/d' 'A generator is rejected, and a name has one function.'
         except current "$tests/test_models.py" 's/ValueError, drmq.PermanentFailure), match/ValueError, drmq.NoResult), match/
@@ -64,6 +73,14 @@ upgrade_python_programs() {
                 'The limits of an unknown queue are rejected.'
         except current tests/clients/options/test_options.py '/^TABLE/,/^"""/s/\bwe\?\b/e/g' 'An option that was ignored is rejected.'
         except current "$tests/test_tasks.py" '/^def test_the_limit_of_a_result/,/^$/s/JobFailed/NoResult/' 'A large result is no failure.'
+        except current "$tests/test_expiry.py" '/options(id="a").send(2).duplicate/d' 'An expired job frees its id.'
+        except current tests/clients/outbox/site_settings.py 's/"attempts": 2,/& "ids_per_task": False,/' "Django's tasks keep their ids."
+        except current tests/clients/outbox/test_django.py 's/unstorable.status == "FAILED".*/unstorable.status == "SUCCESSFUL"/' \
+                'A result that is not JSON is no failure.'
+        except current tests/clients/workers/test_guides.py 's/job = run.send(call)/if ".result(" in call or ".wait(" in call:\
+                exec(call, shop)\
+                continue\
+            &/' 'A handler may not wait for its own queue.'
         outdated "$tests/test_gather.py" the_rest_is_cancelled_before_a_retry_where_version_0_8_did_that
         outdated "$tests/test_handlers.py" a_returned_generator_gets_one_warning a_factory_may_run_again_with_new_objects
         outdated tests/clients/outbox/test_django.py without_the_value_all_a_direct_send_in_a_transaction_warns_once \
@@ -112,7 +129,7 @@ make_tree() { # current|released
         [ "$libraries" = current ] || source=$DRMQ_RELEASE
         mkdir -p "$out"
         tar -C "$source" --exclude={./clients/python/tests,./clients/node/test,node_modules} -c ./{clients,Makefile} | tar -C "$tree" -x
-        tar -C "$DRMQ_RELEASE" -c clients/{python/tests,node/test} docs tests | tar -C "$tree" -x
+        tar -C "$DRMQ_RELEASE" -c clients/{python/tests,node/test} README.md docs tests | tar -C "$tree" -x
         ln -s "$released_tools"/clients/{venv,node} "$out"
         ln -s "$released_tools"/{bullmq,example-node,example-python,oidc-provider} "$tree/build"
         if [ "$libraries" = current ]; then
