@@ -81,7 +81,8 @@ upgrade_python_programs() {
                 exec(call, shop)\
                 continue\
             &/' 'A handler may not wait for its own queue.'
-        outdated "$tests/test_gather.py" the_rest_is_cancelled_before_a_retry_where_version_0_8_did_that
+        # The only case of this file expects what an upgrade step changes, and pytest fails on a file without cases.
+        [ "$libraries" != current ] || rm "$tree/$tests/test_gather.py"
         outdated "$tests/test_handlers.py" a_returned_generator_gets_one_warning a_factory_may_run_again_with_new_objects
         outdated tests/clients/outbox/test_django.py without_the_value_all_a_direct_send_in_a_transaction_warns_once \
                 the_checks_warn_of_tasks_that_can_be_lost_or_outlive_a_rollback
