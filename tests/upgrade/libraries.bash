@@ -39,11 +39,9 @@ make_exceptions() {
                 except '*' "$file" '/other\.attempts/s/0, false/3, true/; /other\.attempts/s/0, False/3, True/' \
                         'The attempts come from the group that decides.'
         done
-        except '*' tests/clients/workers/test_workers.py '/== is_new$/d
+        except '*' tests/clients/workers/test_workers.py '/== is_new$/d; s/another worker has set. To/an administrator has set. To/
                 s|\["drmq-recv", w.queue.name, .*"--rate", "60/min"\]|undo.replace("default", "60/min").split()|' \
                 'drmq-recv sets the rate of its queue, and drmqctl that of the whole group.'
-        except current tests/clients/workers/test_workers.py 's/which another worker has set. To remove/which an administrator has set. To remove/' \
-                'Only an administrator sets the rate of the whole group.'
 
         # These cases imitate a program older than the release, which need not work.
         leave_out '*' tests/clients/outbox/test_outbox.py a_replacing_row_is_recognized_before_the_feature_level_rises
